@@ -55,6 +55,9 @@ type Mailbox struct {
 	// OwnerKey is the identity key of the key record, for diagnosis. It is not verified, and is zero if there is no
 	// record or the node is older than version 0.5.0.
 	OwnerKey [32]byte
+	// RateTooLow means that messages may expire before the delivery rate lets them be delivered. Only
+	// [Client.ShowMailbox] and [Client.SetMailbox] set it.
+	RateTooLow bool
 }
 
 // EpochCount is the number of messages in a mailbox that are sealed to the key of one epoch.
@@ -76,6 +79,7 @@ func mailboxFrom(m *wire.MailboxInfo) Mailbox {
 	b.Settings = m.Settings()
 	b.Expired, b.Dropped = m.Ended()
 	b.OwnerKey = m.OwnerKey()
+	b.RateTooLow = m.RateTooLow()
 	b.DiskBytes = m.Disk()
 	b.Pieces, b.UploadBytes = m.Pieces()
 	b.Retained, b.RetainedBytes = m.Retained()

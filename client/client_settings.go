@@ -267,12 +267,12 @@ func (c *Client) warnOfLowRate(m Mailbox) {
 	}
 }
 
-// CheckDeliveryRate returns an error if messages may expire before the mailbox's delivery rate lets them be delivered.
-// [Client.SetMailbox] and [Client.EnsureMailboxes] report it as an [EventWarning].
+// CheckDeliveryRate returns an error with advice if RateTooLow is set. [Client.SetMailbox] and [Client.EnsureMailboxes]
+// report it as an [EventWarning].
 func (m Mailbox) CheckDeliveryRate() error {
 	rate := Setting{Setting: wire.SettingDeliveryRate, Value: settinglist.ValueOf(m.Settings, wire.SettingDeliveryRate)}
 	backlog := m.Ready + m.Parked + m.Behind
-	if !schema.OutlastsTTL(backlog, rate.Value, m.TTL, time.Since(m.Oldest)) {
+	if !m.RateTooLow || rate.Value == 0 {
 		return nil
 	}
 	return fmt.Errorf("at %v, the %d waiting messages take %s, so some may expire unread: raise the rate, or raise "+

@@ -59,7 +59,7 @@ func (in *importer) prepare(whole context.Context) error {
 		return errLabelsNotYet()
 	}
 	if err := in.importSettings(ctx); err != nil || in.Record == nil {
-		return err
+		return errs.NotYet(err)
 	}
 	if err := in.importKeys(ctx, ring); err != nil {
 		return err

@@ -97,6 +97,7 @@ type Waiter struct {
 	SinceMillis        int64
 	Attempts, Failures uint32
 	Lease              PageLease // zero if it is not leased
+	NotAfterMinutes    uint32    // set only in Oldest and HandedBack of a [Front]
 }
 
 func newWaiter(seq uint64, sinceMillis int64, p *Page, s *Span) Waiter {
@@ -114,9 +115,11 @@ type Front struct {
 	// HandedBack is the longest-waiting message that a receiver has delayed without reporting a failure.
 	HandedBack Waiter
 	// Undated is a message that became due or was requeued before feature level 4, at an unknown time.
-	Undated    Waiter
-	DueMillis  int64 // when the next parked delayed message is due
-	DiedMillis int64 // earliest time at which the highest-numbered dead letter can have been dead-lettered
+	Undated   Waiter
+	DueMillis int64 // when the next parked delayed message is due
+	// DueNotAfterMinutes is when that message expires.
+	DueNotAfterMinutes uint32
+	DiedMillis         int64 // earliest time at which the highest-numbered dead letter can have been dead-lettered
 }
 
 // Front returns the first messages of a mailbox in each state. It reads only a few rows. Use it on a snapshot.
@@ -136,7 +139,7 @@ func (r Reader) Front(number uint64, s *MailboxState) (f Front, err error) {
 			err = r.ParkedIn(number, ParkedKey{Order: in.order}, func(a *Parked) error {
 				span := &a.Page.Spans[0]
 				if in.order == ParkedDelayed && f.DueMillis == 0 {
-					f.DueMillis = span.Due
+					f.DueMillis, f.DueNotAfterMinutes = span.Due, a.Address.NotAfterMinutes
 				}
 				left--
 				if f.addParked(a) || left == 0 {
@@ -173,6 +176,7 @@ func (f *Front) addParked(a *Parked) bool {
 		}
 	}
 	w := newWaiter(a.Seq, wait.SinceMillis, &a.Page, span)
+	w.NotAfterMinutes = a.Address.NotAfterMinutes
 	f.Oldest.KeepOlder(w)
 	if wait.HandedBack {
 		f.HandedBack.KeepOlder(w)
@@ -222,7 +226,7 @@ func (r Reader) firstInQueue(number uint64, s *MailboxState) (Waiter, error) {
 	if err != nil {
 		return Waiter{}, err
 	}
-	w.SinceMillis = addresses[0].StoredMillis
+	w.SinceMillis, w.NotAfterMinutes = addresses[0].StoredMillis, addresses[0].NotAfterMinutes
 	return w, nil
 }
 

@@ -133,6 +133,15 @@ func (m *MailboxCondition) SetUsesWholeRate() { m.Options = m.Options.Set(condit
 // UsesWholeRate reports whether [MailboxCondition.SetUsesWholeRate] was called.
 func (m *MailboxCondition) UsesWholeRate() bool { return m.Options.has(conditionWholeRate) }
 
+// infoRateTooLow is an option of a MailboxInfo, without a value.
+const infoRateTooLow = 41
+
+// SetRateTooLow records that the mailbox has [TroubleRateTooLow].
+func (m *MailboxInfo) SetRateTooLow() { m.Options = m.Options.Set(infoRateTooLow, nil) }
+
+// RateTooLow reports whether [MailboxInfo.SetRateTooLow] was called.
+func (m *MailboxInfo) RateTooLow() bool { return m.Options.has(infoRateTooLow) }
+
 // Order is the sort order of a [MailboxSurvey].
 type Order uint8
 

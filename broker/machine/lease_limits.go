@@ -2,6 +2,7 @@ package machine
 
 import (
 	"math"
+	"slices"
 
 	"github.com/sealmq/sealmq/storage"
 )
@@ -29,13 +30,16 @@ func deliveryNanos(perHour uint64) int64 {
 	return int64((3_600_000*nanosPerMilli-1)/perHour + 1)
 }
 
+// LimitsDeliveries reports whether a mailbox has SettingMaxLeased or SettingDeliveryRate.
+func LimitsDeliveries(row *storage.Mailbox) bool {
+	return slices.ContainsFunc(row.Settings, func(s storage.Setting) bool {
+		return s.Value != 0 && (s.Number == SettingMaxLeased || s.Number == SettingDeliveryRate)
+	})
+}
+
 // DeliversFreely reports whether a mailbox is neither paused nor limited, so that a new message can be leased at once.
 func DeliversFreely(row *storage.Mailbox) bool {
-	if len(row.Settings) == 0 {
-		return true
-	}
-	v := SettingsOf(row)
-	return v[SettingPause]&PauseReceiving == 0 && v[SettingMaxLeased] == 0 && v[SettingDeliveryRate] == 0
+	return !Paused(row, PauseReceiving) && !LimitsDeliveries(row)
 }
 
 // UsesWholeRate reports whether the receivers of a mailbox keep up with its delivery rate, so that less than a burst of

@@ -163,5 +163,6 @@ func (m *Mail) changeSettings(c *MailboxSet, o *Outcome) {
 	}
 	m.staleLookups = append(m.staleLookups, row.ID)
 	o.Ready = mb.countReady()
-	o.Wake = o.Ready > before // Receiving is no longer paused, or more messages may be leased.
+	// Receiving is no longer paused, or more messages may be leased.
+	o.Wake = o.Ready > before || o.Ready > 0 && mb.settings.deliveryNanos != old.deliveryNanos
 }

@@ -56,8 +56,15 @@ func (g *mailGroup) describeMailbox(mb *storage.Mailbox) (wire.MailboxInfo, erro
 	}
 	defer closer.Close()
 	info, err := mailboxInfo(snapshot, mb, g.ID(), g.server.numbers)
+	if err != nil {
+		return info, err
+	}
 	if mb.KeyVersion > 0 {
 		info.SetOwnerKey(mb.Identity)
+	}
+	tooLow, err := census.IsRateTooLow(snapshot, mb, g.NowMillis())
+	if tooLow {
+		info.SetRateTooLow()
 	}
 	return info, err
 }

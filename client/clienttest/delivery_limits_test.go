@@ -84,6 +84,87 @@ func TestRaisedRateAppliesAtOnce(t *testing.T) {
 	})
 }
 
+func TestRemovedRateWakesAllWorkers(t *testing.T) {
+	withFleets(t, 5, func(t *testing.T, f fleet) {
+		f.set(client.DeliveryRateSetting(1, time.Hour))
+		f.sendJobs(200, 0)
+		var shares []*atomic.Int32
+		for range 4 {
+			shares = append(shares, f.start("worker", 1, time.Second, goodJob))
+		}
+		time.Sleep(5 * time.Second)
+		f.set(client.DeliveryRateSetting(0, 0))
+		time.Sleep(5 * time.Second)
+		for i, got := range shares {
+			if got.Load() < 4 {
+				t.Errorf("worker %d has begun %d jobs", i, got.Load())
+			}
+		}
+	})
+}
+
+// Ten messages take an hour and a half at this rate.
+func TestRateIsJudgedByTheExpiryOfTheMessages(t *testing.T) {
+	for name, x := range map[string]struct {
+		prepare func(fleet)
+		tooLow  bool
+	}{
+		"enough time": {func(f fleet) { f.sendJobs(10, 0) }, false},
+		"a TTL that was raised later": {func(f fleet) {
+			f.set(client.TTLSetting(time.Hour))
+			f.sendJobs(10, 0)
+			f.set(client.TTLSetting(oneDay))
+		}, true},
+		"the sender's TTL": {func(f fleet) { f.sendWith(10, client.TTL(time.Hour)) }, true},
+		"a delay":          {func(f fleet) { f.sendWith(10, client.After(time.Hour)) }, true},
+		"an old dead letter": {func(f fleet) {
+			f.send()
+			sure(0, f.receive(1)[0].Nack(f.t.Context(), client.Final()))
+			f.cluster.Advance(3 * time.Hour)
+			f.sendJobs(10, 0)
+		}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inVirtualTime(t, func(t *testing.T, cluster *clienttest.Cluster) {
+				f := fleet{box: newBox(t, cluster, "shop.jobs", client.TTLSetting(2*time.Hour)), cluster: cluster}
+				x.prepare(f)
+				shown := sure(f.owner.SetMailbox(t.Context(), f.name, client.DeliveryRateSetting(6, time.Hour)))
+				troubles := sure(f.owner.ExplainMailbox(t.Context(), f.name)).Troubles
+				warning := shown.CheckDeliveryRate()
+				if (warning != nil) != x.tooLow || (troubles&wire.TroubleRateTooLow != 0) != x.tooLow {
+					t.Errorf("the warning is %v, and the troubles are %v", warning, troubles.Names())
+				}
+			})
+		})
+	}
+}
+
+func (f fleet) sendWith(n int, option client.SendOption) {
+	for range n {
+		f.send(option)
+	}
+}
+
+func TestRepliesPassALimitWithoutDelay(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, cluster *clienttest.Cluster) {
+		ctx := t.Context()
+		prices, shop := createReplyMailboxes(t, cluster)
+		sure(shop.SetMailbox(ctx, "shop.answers", client.MaxLeasedSetting(1)))
+		var asking sync.WaitGroup
+		for range 6 {
+			asking.Go(func() { sure(shop.Request(ctx, "prices", nil, client.ReplyTo("shop.answers"))) })
+		}
+		time.Sleep(time.Second)
+		began := time.Now()
+		for _, m := range sure(prices.Receive(ctx, "prices", client.Max(6))) {
+			asking.Go(func() { sure(m.Reply(ctx, nil)) })
+		}
+		if asking.Wait(); time.Since(began) >= time.Second {
+			t.Errorf("the replies took %v of virtual time", time.Since(began))
+		}
+	})
+}
+
 func TestRateThatLetsABacklogExpireIsReported(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, cluster *clienttest.Cluster) {
 		f := fleet{box: newBox(t, cluster, "shop.jobs", client.TTLSetting(time.Hour))}

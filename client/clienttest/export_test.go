@@ -9,6 +9,7 @@ import (
 	"io"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -124,10 +125,15 @@ func newMove(t *testing.T, settings ...client.Setting) *move {
 	m := &move{ctx: t.Context(), old: startInMemory(t), fresh: startInMemory(t)}
 	m.from = m.old.Client("ann")
 	sure(m.from.CreateMailbox(m.ctx, "box", client.With(settings...)))
-	o, dir := m.fresh.Identity("ann"), sure(client.LoadContext(m.old.Context)).IdentityDir("ann")
-	o.Identity = sure(client.ReadIdentity(filepath.Join(dir, "identity.key")))
-	m.owner = m.fresh.Connect(o)
+	m.owner = m.connectOwner(m.fresh)
 	return m
+}
+
+// connectOwner connects to another cluster with the owner's identity key.
+func (m *move) connectOwner(to *clienttest.Cluster) *client.Client {
+	o, dir := to.Identity("ann"), sure(client.LoadContext(m.old.Context)).IdentityDir("ann")
+	o.Identity = sure(client.ReadIdentity(filepath.Join(dir, "identity.key")))
+	return to.Connect(o)
 }
 
 func (m *move) export() *bytes.Reader {
@@ -247,5 +253,14 @@ func TestImportTwiceWithinMinutes(t *testing.T) {
 		if got := sure(owner.Receive(ctx, "box", client.Wait(time.Minute))); len(got) != 1 {
 			t.Fatalf("the owner has received %d messages", len(got))
 		}
+	}
+}
+
+func TestImportOfANewerSettingSaysToUpgrade(t *testing.T) {
+	m := newMove(t, client.RetryInTurnsSetting(true))
+	older := clienttest.StartWith(inMemory{t}, clienttest.Options{Level: 6})
+	_, err := m.connectOwner(older).Import(m.ctx, m.export(), client.TransferOptions{})
+	if wantCode(t, err, client.CodeUnsupported); !strings.Contains(err.Error(), "sealmq upgrade finish") {
+		t.Error(err)
 	}
 }

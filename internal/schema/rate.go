@@ -42,9 +42,3 @@ func formatRate(perHour uint64) string {
 func DrainTime(messages, perHour uint64) time.Duration {
 	return DurationOf(uint64(min(float64(messages)*hour/float64(perHour), MaxAmount)))
 }
-
-// OutlastsTTL reports whether a mailbox's delivery rate may let a part of its backlog expire. It assumes that all
-// messages have waited for as long as the oldest one.
-func OutlastsTTL(backlog, perHour uint64, ttl, waited time.Duration) bool {
-	return perHour != 0 && backlog > 1 && DrainTime(backlog-1, perHour) > ttl-waited
-}

@@ -1,9 +1,6 @@
 package schema
 
-import (
-	"testing"
-	"time"
-)
+import "testing"
 
 func TestRates(t *testing.T) {
 	for text, want := range map[string]string{
@@ -14,21 +11,6 @@ func TestRates(t *testing.T) {
 		perHour, err := ParseRate(text)
 		if (err != nil) != (want == "") || err == nil && formatRate(perHour) != want {
 			t.Errorf("%q gives %d per hour and %v, want %q", text, perHour, err, want)
-		}
-	}
-}
-
-func TestOutlastsTTL(t *testing.T) {
-	for _, x := range []struct {
-		backlog, perHour uint64
-		waited           time.Duration
-		want             bool
-	}{
-		{61, 60, 0, false}, {62, 60, 0, true}, {32, 60, 30 * time.Minute, true}, {1, 1, 2 * time.Hour, false},
-		{MaxAmount, 0, 0, false}, {MaxAmount, 1, 0, true},
-	} {
-		if OutlastsTTL(x.backlog, x.perHour, time.Hour, x.waited) != x.want {
-			t.Errorf("wrong result for %+v", x)
 		}
 	}
 }

@@ -118,7 +118,7 @@ type MailboxDetails struct {
 func MailboxDetailsOf(m client.Mailbox) MailboxDetails {
 	return MailboxDetails{
 		Mailbox: MailboxOf("Mailbox", m), DiskBytes: m.DiskBytes, UploadBytes: m.UploadBytes, Ordered: m.Settings,
-		Retained: m.Retained, RetainedBytes: m.RetainedBytes, RateTooLow: m.CheckDeliveryRate() != nil,
+		Retained: m.Retained, RetainedBytes: m.RetainedBytes, RateTooLow: m.RateTooLow,
 	}
 }
 

@@ -83,7 +83,12 @@ func (g *mailGroup) assessMailbox(rows storage.Reader, mb *storage.Mailbox, s *s
 			c.Troubles |= wire.TroubleHandedBack
 		}
 	}
-	c.Troubles |= g.findDeliveryTroubles(mb, &c, now)
+	if g.isFailing(mb, &c, now) {
+		c.Troubles |= wire.TroubleFailing
+	}
+	if outlastsFront(mb, s, &front, now) {
+		c.Troubles |= wire.TroubleRateTooLow
+	}
 	g.addGaps(&c, s, now)
 	if order.HeldKeys > 0 || refused {
 		c.Troubles |= wire.TroubleHeldKey

@@ -32,24 +32,45 @@ func (f *Failures) Add(n uint32, nowMillis int64) {
 	f.lastMillis = nowMillis
 }
 
-// findDeliveryTroubles returns whether a mailbox's deliveries all fail, and whether its rate is too low for its
-// backlog. c must have the counts and the longest wait.
-func (g *mailGroup) findDeliveryTroubles(mb *storage.Mailbox, c *wire.MailboxCondition, now int64) (t wire.Troubles) {
+// isFailing reports whether all deliveries of a mailbox fail. c must have the counts and the oldest message.
+func (g *mailGroup) isFailing(mb *storage.Mailbox, c *wire.MailboxCondition, now int64) bool {
 	settings, f := machine.SettingsOf(mb), g.FindFailures(mb)
 	recent := millisBetween(f.lastMillis, now) < failuresMillis+settings[machine.SettingBackOffMost]
 	until := now
 	if c.Leased > 0 { // A job that is running may yet succeed.
 		until = f.lastMillis
 	}
-	if f.count >= failingFrom && until-f.firstMillis > failingMillis && recent && c.Seq != 0 &&
-		!machine.Paused(mb, machine.PauseReceiving) {
-		t |= wire.TroubleFailing
+	return f.count >= failingFrom && until-f.firstMillis > failingMillis && recent && c.Seq != 0 &&
+		!machine.Paused(mb, machine.PauseReceiving)
+}
+
+// IsRateTooLow reports whether a mailbox has [wire.TroubleRateTooLow]. rows must be a snapshot.
+func IsRateTooLow(rows storage.Reader, mb *storage.Mailbox, nowMillis int64) (bool, error) {
+	if machine.SettingsOf(mb)[machine.SettingDeliveryRate] == 0 {
+		return false, nil
 	}
-	ttl, waited := schema.DurationOf(settings[machine.SettingLife]), schema.DurationOf(c.WaitedMillis)
-	if schema.OutlastsTTL(c.Ready+c.Delayed+c.Ordering().Behind, settings[machine.SettingDeliveryRate], ttl, waited) {
-		t |= wire.TroubleRateTooLow
+	s, err := rows.MailboxState(mb.Number)
+	if err != nil {
+		return false, err
 	}
-	return t
+	front, err := rows.Front(mb.Number, &s)
+	return outlastsFront(mb, &s, &front, nowMillis), err
+}
+
+// outlastsFront reports whether a mailbox's backlog takes longer at its delivery rate than its first messages have
+// left: the oldest one from now on, or the next delayed one from its due time. They stand for all the others.
+func outlastsFront(mb *storage.Mailbox, s *storage.MailboxState, front *storage.Front, nowMillis int64) bool {
+	rate, backlog := machine.SettingsOf(mb)[machine.SettingDeliveryRate], s.Ready()+s.Delayed+s.Parked.Behind
+	if rate == 0 || backlog < 2 {
+		return false
+	}
+	takes := schema.DrainTime(backlog-1, rate).Milliseconds()
+	expiresWithin := func(notAfterMinutes uint32, fromMillis int64) bool {
+		// Expiry times are whole minutes, and a message that has expired can stay for a while.
+		return notAfterMinutes != 0 && takes > max(int64(notAfterMinutes)*60_000-fromMillis, 60_000)
+	}
+	return expiresWithin(front.Oldest.NotAfterMinutes, nowMillis) ||
+		expiresWithin(front.DueNotAfterMinutes, max(front.DueMillis, nowMillis))
 }
 
 // isBoundByRate reports whether a mailbox's delivery rate limits its receivers, and not their own speed.

@@ -32,7 +32,6 @@ import {
   encodeSettings,
   type MailboxSettings,
   needsSignature,
-  parseRate,
   readSettings,
   type Setting,
   signsReceipts,
@@ -114,13 +113,11 @@ export async function setMailbox(keeper: Keeper, wanted: MailboxSettings, option
 
 /** Emits a warning if messages may expire before the delivery rate lets them go. Without `stat` it cannot tell. */
 async function warnOfLowRate(box: Mailbox, options: CallOptions): Promise<void> {
-  const info = await showMailbox(box, options).catch(() => undefined)
-  const { deliveryRate, ttl = 0 } = info?.settings ?? {}
-  if (!info?.oldestAt || !deliveryRate) return
-  const backlog = Number(info.ready + info.delayed + info.behind)
-  const drain = ((backlog - 1) * 3_600_000) / parseRate('deliveryRate', deliveryRate)
-  if (backlog < 2 || drain <= ttl - (Date.now() - info.oldestAt.getTime())) return
-  const detail = `at ${deliveryRate}, some of the ${backlog} messages in ${box.name} may expire unread`
+  const shown = await askShow(box, options).catch(() => undefined)
+  if (!shown || !option(shown.options, OPTION.mailbox_info.rate_too_low)) return
+  const { ready, delayed, behind, settings } = infoOf(shown)
+  const backlog = ready + delayed + behind
+  const detail = `at ${settings.deliveryRate}, some of the ${backlog} messages in ${box.name} may expire unread`
   const hint = 'Raise the rate, or raise the TTL and prolong the messages.'
   box.core.emit('warning', new SealMQError('config', detail, { hint }))
 }
@@ -189,8 +186,11 @@ export async function ensureMailbox(keeper: Keeper, options: CreateOptions): Pro
 }
 
 export async function showMailbox(box: Mailbox, options: CallOptions): Promise<MailboxInfo> {
-  const show = () => box.core.routes.ask(box, 'mailbox_show', { name: box.name })
-  return infoOf(await call(box, options, 'asks', 'stat', show))
+  return infoOf(await askShow(box, options))
+}
+
+function askShow(box: Mailbox, options: CallOptions): Promise<Fields<'mailbox_info'>> {
+  return call(box, options, 'asks', 'stat', () => box.core.routes.ask(box, 'mailbox_show', { name: box.name }))
 }
 
 function infoOf(info: Fields<'mailbox_info'>): MailboxInfo {

@@ -29,7 +29,7 @@ export const signsReceipts = ({ setting, value }: Setting): boolean => setting =
 const UNITS_IN_HOUR = { s: 3600, m: 60, h: 1 }
 
 /** Reads a rate such as `50/s`, and returns it per hour. */
-export function parseRate(name: string, text: unknown): number {
+function parseRate(name: string, text: unknown): number {
   if (text === 'none') return 0
   const parts = typeof text === 'string' ? /^(\d{1,12}(?:\.\d{1,6})?)\/([smh])$/.exec(text) : null
   // The margin absorbs the error of the multiplication.

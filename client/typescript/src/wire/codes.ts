@@ -55,7 +55,7 @@ export const OPTION = {
   nack: { final: 1 },
   lease_reply: { dead: 1, requeued: 2 },
   send_reply: { strict: 2 },
-  mailbox_info: { settings: 1, ended: 2, pieces: 6, receipts: 7, order: 18, retained: 20 },
+  mailbox_info: { settings: 1, ended: 2, pieces: 6, receipts: 7, order: 18, retained: 20, rate_too_low: 41 },
   dead: { failed: 1, id: 2 },
   scheduled: { id: 1 },
   browse: { replay: 1, created: 2, strict: 3 },

@@ -517,6 +517,9 @@ may turn up, wait: "sealmq mailbox reclaim --former-key" then makes them readabl
 					human.Count(int64(n)))
 			}
 			removed, err := c.DiscardUnreadable(ctx, args[0])
+			if err != nil && removed > 0 {
+				a.Out.Say("removed before that: %d", removed)
+			}
 			if err != nil {
 				return err
 			}

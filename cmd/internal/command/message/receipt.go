@@ -109,7 +109,8 @@ func (r *receiptRecv) drain(ctx context.Context, c *client.Client, mailbox strin
 	var passing time.Time // since when only other messages have come
 	for wait := r.wait; !r.enough(); wait = 0 {
 		request, cancel := context.WithTimeout(ctx, wait+r.Timeout)
-		receipts, err := c.ReceiveReceipts(request, mailbox, client.Wait(wait))
+		var why client.Empty
+		receipts, err := c.ReceiveReceipts(request, mailbox, client.Wait(wait), client.WhyEmpty(&why))
 		if cancel(); errors.Is(err, client.ErrNotAReceipt) {
 			if passing.IsZero() {
 				passing = time.Now()
@@ -122,6 +123,7 @@ func (r *receiptRecv) drain(ctx context.Context, c *client.Client, mailbox strin
 			}
 		}
 		if err != nil || len(receipts) == 0 {
+			sayIfLimited(r.App, why)
 			return err
 		}
 		passing, err = time.Time{}, r.take(receipts[0])

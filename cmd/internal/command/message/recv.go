@@ -147,6 +147,13 @@ var emptyTexts = map[client.Empty]string{
 	wire.EmptyHeld:      "the remaining messages wait behind dead letters; see sealmq mailbox explain MAILBOX",
 }
 
+// sayIfLimited says that a limit of the mailbox is the reason why a receive was empty, if it is.
+func sayIfLimited(a *cli.App, why client.Empty) {
+	if why == wire.EmptyMaxLeased || why == wire.EmptyRate {
+		a.Out.Say("more messages are ready, but %s", emptyTexts[why])
+	}
+}
+
 // followPoll is how long one request of --follow waits for messages. Nodes answer at once when a message comes.
 const followPoll = 20 * time.Second
 
@@ -234,8 +241,8 @@ func (r *recv) run(ctx context.Context, mailbox string) error {
 		}
 		wait = 0
 	}
-	if r.taken > 0 && (r.why == wire.EmptyMaxLeased || r.why == wire.EmptyRate) {
-		r.Out.Say("more messages are ready, but %s", emptyTexts[r.why])
+	if r.taken > 0 {
+		sayIfLimited(r.App, r.why)
 	}
 	if err := finish(); err != nil || r.taken > 0 {
 		return err
@@ -504,12 +511,13 @@ func (r *recv) about(m *client.Message) string {
 const releaseWithin = 3 * time.Second
 
 // releaseAll gives messages back as if they had not been received.
-func releaseAll(ctx context.Context, c *client.Client, messages []*client.Message) {
+func releaseAll(ctx context.Context, c *client.Client, messages []*client.Message, opts ...client.NackOption) {
 	ctx, cancel := context.WithTimeout(ctx, releaseWithin)
 	defer cancel()
+	opts = append(opts, client.Release())
 	var wait sync.WaitGroup
 	for _, m := range messages {
-		wait.Go(func() { _ = m.Nack(ctx, client.Release()) })
+		wait.Go(func() { _ = m.Nack(ctx, opts...) })
 	}
 	wait.Wait()
 }

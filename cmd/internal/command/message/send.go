@@ -483,6 +483,9 @@ func (s *send) canReceiveAnswer(ctx context.Context, c *client.Client, own strin
 	return nil // other errors are about a message that waits there
 }
 
+// passOthersFor is how long messages that are not the reply stay out of its way.
+const passOthersFor = 5 * time.Second
+
 // answer waits for the message that answers the one that was sent, and prints both. Other messages go back into the
 // mailbox.
 func (s *send) answer(ctx context.Context, c *client.Client, sent api.Sent, began time.Time) error {
@@ -497,12 +500,21 @@ func (s *send) answer(ctx context.Context, c *client.Client, sent api.Sent, bega
 	leases := keepLeases(ctx, 0)
 	defer leases.stop()
 	for {
-		messages, err := c.Receive(ctx, own, client.Max(16), client.Wait(20*time.Second), client.Large())
+		wait, why := 20*time.Second, client.Empty(0)
+		if len(others) > 0 { // They may take all places of max-leased, which the node says only when a wait ends.
+			wait = time.Second
+		}
+		messages, err := c.Receive(ctx, own, client.Max(16), client.Wait(wait), client.Large(), client.WhyEmpty(&why))
 		if err != nil {
 			if !s.Out.JSON && !s.Out.Quiet {
 				err = errors.Join(err, s.Out.Document(sent))
 			}
 			return fail.Unanswered(err, own)
+		}
+		if why == wire.EmptyMaxLeased {
+			leases.drop(others...)
+			releaseAll(ctx, c, others, client.Delay(passOthersFor))
+			others = nil
 		}
 		leases.add(messages...)
 		for i, m := range messages {
