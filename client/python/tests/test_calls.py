@@ -267,8 +267,9 @@ def test_retry_now(shop, billing, box):
 
 
 def test_rate_that_lets_the_backlog_expire(shop, billing, box, caplog):
+    billing.ensure_mailbox(box, ttl=timedelta(hours=1))
     shop.send_batch(box, ["a", "b", "c"])
-    billing.ensure_mailbox(box, ttl=timedelta(hours=1), delivery_rate="1/m")
+    billing.ensure_mailbox(box, delivery_rate="1/m")
     assert "may expire" not in caplog.text
     billing.ensure_mailbox(box, delivery_rate="1/h")
     assert "may expire" in caplog.text
