@@ -1,7 +1,9 @@
 package bodies
 
 import (
+	"cmp"
 	"context"
+	"slices"
 
 	"github.com/sealmq/sealmq/storage"
 )
@@ -30,6 +32,8 @@ func isDiskTight(node Node) bool {
 // than half of it is live. Everything that the group has applied must be written out.
 func (g *Group) sweepInSteps(ctx context.Context) error {
 	ranges, err := g.stores.WeighBodies(ctx, g.id)
+	// The cheapest go first, and make room for the others.
+	slices.SortFunc(ranges, func(a, b storage.BodyRange) int { return cmp.Compare(a.LiveBytes, b.LiveBytes) })
 	for i := 0; i < len(ranges) && err == nil; i++ {
 		r := &ranges[i]
 		if r.Bytes == 0 || 2*r.LiveBytes > r.Bytes {
