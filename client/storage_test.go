@@ -12,6 +12,7 @@ import (
 
 	"github.com/sealmq/sealmq/client/internal/fixture"
 	"github.com/sealmq/sealmq/client/internal/keystore"
+	"github.com/sealmq/sealmq/client/internal/store"
 	"github.com/sealmq/sealmq/envelope"
 )
 
@@ -82,7 +83,10 @@ func TestKeyStoreIsShared(t *testing.T) {
 		stores = append(stores, s)
 		all.Go(func() {
 			for range 5 {
-				_, err := s.store.Change(mailbox, "box", addEpochKey)
+				err := store.RetryLocked(t.Context(), func() error {
+					_, err := s.store.Change(mailbox, "box", addEpochKey)
+					return err
+				})
 				if err != nil {
 					t.Error(err)
 				}
