@@ -44,7 +44,7 @@ func (s *Series) Damage(ctx context.Context, backup uint64, faults []*Fault) Dam
 	slices.Sort(others)
 	others = slices.Compact(others)
 	d := Damage{Backup: backup, Names: append(ledger, others...)}
-	if len(ledger) > 0 || len(others) == 0 || s.list(ctx) != nil {
+	if len(ledger) > 0 || len(others) == 0 || s.listAgain(ctx) != nil {
 		return d
 	}
 	newest, err := s.newest(ctx)

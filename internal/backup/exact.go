@@ -27,13 +27,16 @@ func (l *List) Exactness() exactness.Code {
 	return exactness.Level
 }
 
-// Exactness says whether a restore of a backup would be exact now. That takes the backup's own secrets.
-func (s *Series) Exactness(l *List) exactness.Code {
-	if !s.HasSecrets(l) {
+// RestoredExactness says whether a restore of the backup is exact. That takes its own secrets.
+func (l *List) RestoredExactness(hasSecrets bool) exactness.Code {
+	if !hasSecrets {
 		return l.Exactness().And(exactness.Secrets)
 	}
 	return l.Exactness()
 }
+
+// Exactness says whether a restore of the opened backup is exact.
+func (b *Opened) Exactness() exactness.Code { return b.List.RestoredExactness(b.Secrets == b.List) }
 
 // SetExactness sets what the manifest will state. Call it before [Run.Finish].
 func (r *Run) SetExactness(code exactness.Code) { r.exactness = code }

@@ -114,13 +114,16 @@ func (s *Series) mayRemove(ctx context.Context, f Former, now time.Time) error {
 		return FormerRefusal("the current signer has no verified backup: " + verify)
 	}
 	verified, err := s.Backup(ctx, f.Verified, Head{})
+	if err == nil {
+		_, err = s.lookFor(ctx, verified.Objects)
+	}
 	if err != nil && !errors.Is(err, ErrNoBackup) {
 		return err
 	} else if err != nil || s.Restorable(verified).Broken() {
 		return FormerRefusal(fmt.Sprintf("the last verified backup, %d, is no longer intact at this destination: %s",
 			f.Verified, verify))
 	}
-	objects, err := s.store.List(ctx, fmt.Sprintf("%x/", s.Cluster))
+	objects, err := listToEnd(ctx, s.store, fmt.Sprintf("%x/", s.Cluster))
 	if err != nil {
 		return &Fault{"the destination", ErrUnread, err}
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 	"time"
 
@@ -42,10 +43,18 @@ func (l *Ledger) names(secret [32]byte) (names []string) {
 	return names
 }
 
+// lookAtLedger is [Series.look] for the whole ledger.
+func (s *Series) lookAtLedger(ctx context.Context) error {
+	if err := s.look(ctx); err != nil {
+		return err
+	}
+	return s.listLedger(ctx)
+}
+
 // ShipLedger writes the ledger entries that are missing from a destination.
 func ShipLedger(ctx context.Context, store destination.Store, cluster [16]byte, secret [32]byte, l Ledger) error {
 	s := newSeries(store, cluster, SignerOf(secret))
-	if err := s.look(ctx, s.inDir(ledgerDir)); err != nil {
+	if err := s.lookAtLedger(ctx); err != nil {
 		return err
 	}
 	key, err := ledgerKey(l.Key, s.Cluster)
@@ -87,22 +96,21 @@ func MissedEntries(ctx context.Context, store destination.Store, cluster [16]byt
 		return nil, err
 	}
 	s := newSeries(store, cluster, SignerOf(secret))
-	if err := s.look(ctx, s.inDir(ledgerDir)); err != nil {
+	if err := s.lookAtLedger(ctx); err != nil {
 		return nil, err
 	}
 	for _, name := range l.names(secret) {
 		delete(s.sizes, name)
 	}
-	for names := range slices.Chunk(s.numbered(ledgerDir), smallInFlight) {
-		some, errs := inParallel(names, func(name string) ([]byte, error) {
-			content, err := s.readEntry(ctx, name)
-			if err != nil {
-				return nil, err
-			}
-			return openEntry(key, content)
-		})
-		entries = append(entries, slices.DeleteFunc(some, func(entry []byte) bool { return entry == nil })...)
-		err = cmp.Or(err, cmp.Or(errs...))
+	for stored, failed := range s.readEntries(ctx) {
+		var entry []byte
+		if failed == nil {
+			entry, failed = openEntry(key, stored.sealed)
+		}
+		if entry != nil {
+			entries = append(entries, entry)
+		}
+		err = cmp.Or(err, failed)
 	}
 	return entries, err
 }
@@ -121,7 +129,7 @@ func openEntry(key *atrest.SubKey, sealed []byte) ([]byte, error) {
 func LedgerDamage(ctx context.Context, store destination.Store, cluster [16]byte, signer Signer, entries uint64) (
 	[]string, error) {
 	s := newSeries(store, cluster, signer)
-	if err := s.look(ctx, s.inDir(ledgerDir)); err != nil {
+	if err := s.lookAtLedger(ctx); err != nil {
 		return nil, err
 	}
 	var v Verified
@@ -162,6 +170,29 @@ func (s *Series) readEntry(ctx context.Context, name string) ([]byte, error) {
 	return content[1:], nil
 }
 
+// entriesInFlight is how many entries are read at a time. A restore waits for all of them.
+const entriesInFlight = 32
+
+// storedEntry is an entry as the destination has it.
+type storedEntry struct {
+	number uint64
+	sealed []byte
+}
+
+// readEntries yields the entries that the series lists in the order of their numbers, each with the error of its read.
+func (s *Series) readEntries(ctx context.Context) iter.Seq2[storedEntry, error] {
+	return func(yield func(storedEntry, error) bool) {
+		for names := range slices.Chunk(s.numbered(ledgerDir), entriesInFlight) {
+			sealed, errs := inParallel(names, func(name string) ([]byte, error) { return s.readEntry(ctx, name) })
+			for i, name := range names {
+				if !yield(storedEntry{numberOf(ledgerDir, name), sealed[i]}, errs[i]) {
+					return
+				}
+			}
+		}
+	}
+}
+
 // readLedger returns the sealed entries and the highest of their numbers. faults has what is wrong with those above
 // the number known, of which there have to be at least so many.
 func (s *Series) readLedger(ctx context.Context, known, least uint64) (sealed [][]byte, last uint64, faults []error) {
@@ -173,12 +204,11 @@ func (s *Series) readLedger(ctx context.Context, known, least uint64) (sealed []
 		}
 		next = max(next, number+1)
 	}
-	for _, name := range s.numbered(ledgerDir) {
-		number := numberOf(ledgerDir, name)
-		switch content, err := s.readEntry(ctx, name); {
+	for entry, err := range s.readEntries(ctx) {
+		switch number := entry.number; {
 		case err == nil:
 			reach(number)
-			sealed, last = append(sealed, content), number
+			sealed, last = append(sealed, entry.sealed), number
 		case !spoilt(err):
 			return nil, 0, []error{err}
 		case number > known:

@@ -20,9 +20,12 @@ type Leftovers struct {
 }
 
 // RemoveLeftovers deletes the files of failed runs that no backup needs. It deletes nothing if a run may be in
-// progress, because that run may reuse the files. Set idle if, after the series was listed, the cluster reported no
+// progress, because that run may reuse the files. Set idle if, after [Series.ListAll], the cluster reported no
 // running backup and no backup newer than those in the series. Without idle, no run may have written for an hour.
 func (s *Series) RemoveLeftovers(ctx context.Context, idle bool, now time.Time, dry bool) (Leftovers, error) {
+	if s.listed != allFiles {
+		return Leftovers{}, errNotListed
+	}
 	r, dates, newest := &removal{series: s, dry: dry}, s.dates(), s.info().Time
 	spared, err := r.leftovers(ctx, func(run ID, o destination.Object) bool {
 		// A run writes its summary last. So it may have finished, and somebody may yet bring its list back.
@@ -82,7 +85,7 @@ func (r *removal) leftovers(ctx context.Context, over func(ID, destination.Objec
 	// before shows in the second listing, or misses the rings before it writes its list.
 	rings := only(names, func(name string) bool { return strings.Contains(name, "/ring-") })
 	for _, step := range [][]string{only(names, isPart), rings} {
-		if objects, err := s.store.List(ctx, s.prefix); err != nil {
+		if objects, err := listToEnd(ctx, s.store, s.prefix); err != nil {
 			return 0, &Fault{"the destination", ErrUnread, err}
 		} else if slices.ContainsFunc(objects, atWork) {
 			return spared - r.Bytes, nil
@@ -101,7 +104,7 @@ func only(names []string, wanted func(string) bool) []string {
 
 // unneeded returns the files that no list names of those unfinished runs that [Series.Prune] spares.
 func (s *Series) unneeded(ctx context.Context) ([]string, error) {
-	if err := s.checkStrays(); err != nil {
+	if err := s.checkStrays(ctx); err != nil {
 		return nil, err
 	}
 	lists, dates := s.numbered(listDir), s.dates()

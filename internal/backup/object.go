@@ -39,6 +39,9 @@ type Object struct {
 	From, To, Lost uint64
 }
 
+// ringOf returns the object with the keys of a run, without its size and hash. Every run writes that first.
+func ringOf(run ID) Object { return Object{Kind: KindRing, Run: run, ID: run} }
+
 func (o *Object) name() string {
 	if o.Kind == KindSecrets {
 		return fmt.Sprintf("%s%s/%s", secretsDir, o.Run, o.ID)

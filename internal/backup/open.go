@@ -25,8 +25,7 @@ type Opened struct {
 	rings   map[ID]*atrest.Rings // by run
 }
 
-// Open unlocks a backup with any matching key. It checks that the destination lists all objects, but reads only the key
-// rings and the summary.
+// Open unlocks a backup with any matching key. It reads only the key rings and the summary.
 func (s *Series) Open(ctx context.Context, l *List, keys []*Key) (b *Opened, err error) {
 	b = &Opened{Series: s, List: l, rings: map[ID]*atrest.Rings{}}
 	if b.objects, b.Secrets, err = s.needs(ctx, l); err != nil {
@@ -43,8 +42,7 @@ func (s *Series) Open(ctx context.Context, l *List, keys []*Key) (b *Opened, err
 	secretRuns := b.Secrets.secretRuns()
 	for i := range b.objects {
 		o := &b.objects[i]
-		switch err = s.present(o); {
-		case err != nil:
+		switch {
 		case o.Kind != KindRing:
 			b.Progress.Total.Add(o.Size)
 		case slices.Contains(secretRuns, o.Run):

@@ -92,6 +92,9 @@ func (r *Run) keepLostGroup(ctx context.Context, group uint16) error {
 			return err
 		}
 		objects := l.objectsOfGroup(group)
+		if _, err := r.series.lookFor(ctx, objects); err != nil {
+			return err
+		}
 		if slices.ContainsFunc(objects, func(o Object) bool { return !r.sound(&o) }) {
 			continue
 		}

@@ -27,14 +27,14 @@ func TestPartialBackupKeepsItsSecretsWhileItIsTheNewest(t *testing.T) {
 	s.now = time.Now().Add(-day)
 	must(s.backUpLost())
 	must(s.backUpLost())
-	if p := must(s.find().Prune(ctx, Retention{Keep: 10 * day}, time.Now(), false)); p.Backups != 1 ||
+	if p := must(s.listAll().Prune(ctx, Retention{Keep: 10 * day}, time.Now(), false)); p.Backups != 1 ||
 		s.verify(Head{}) != nil {
 		t.Fatalf("after %+v: %v", p, s.verify(Head{}))
 	}
 
 	// The group comes back. Its old secrets end, and the partial backups use those of the next one.
 	last := s.backUp()
-	kept := must(s.find().Prune(ctx, Retention{Keep: 10 * day}, time.Now(), false)).Kept
+	kept := must(s.listAll().Prune(ctx, Retention{Keep: 10 * day}, time.Now(), false)).Kept
 	v := must(s.find().Verify(ctx, last, Head{}, true, new(Progress)))
 	if len(s.with(secretsDir+whole.Run.String())) > 0 || kept[0].Broken() || len(v.Faults) > 0 || reused(last) > 0 {
 		t.Errorf("%+v, %v, %v", kept, v.Faults, s.with(secretsDir))

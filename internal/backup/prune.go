@@ -18,23 +18,24 @@ type Pruned struct {
 // Prune deletes expired secrets and the backups past their retention, except the two newest. It then deletes the
 // objects that no remaining backup needs. It is safe to interrupt Prune and to run it during a backup, because a
 // manifest is deleted before its objects, and a run reuses only the newest backup and later runs. The files of those
-// later runs are left to [Series.RemoveLeftovers].
+// later runs are left to [Series.RemoveLeftovers]. Call [Series.ListAll] first.
 func (s *Series) Prune(ctx context.Context, keep Retention, now time.Time, dry bool) (p Pruned, err error) {
 	r := &removal{series: s, dry: dry}
 	defer func() { p.Removed = r.Removed }()
+	if s.listed != allFiles {
+		return p, errNotListed
+	}
 	newest, err := s.Backup(ctx, 0, Head{})
 	if err != nil {
 		return p, err
 	}
-	for i := range newest.Objects {
-		if err := s.present(&newest.Objects[i]); err != nil {
-			return p, err
-		}
+	if err := s.checkPresent(ctx, newest.Objects); err != nil {
+		return p, err
 	}
 	if err := r.endSecrets(ctx, newest, now); err != nil { // first, because erasures wait for it
 		return p, err
 	}
-	if err := s.checkStrays(); err != nil {
+	if err := s.checkStrays(ctx); err != nil {
 		return p, err
 	}
 	lists, dates := s.numbered(listDir), s.deletionDates(now)
@@ -48,6 +49,9 @@ func (s *Series) Prune(ctx context.Context, keep Retention, now time.Time, dry b
 	for names := range slices.Chunk(lists, smallInFlight) {
 		some, errs := s.readLists(ctx, names)
 		if err := cmp.Or(errs...); err != nil {
+			return p, err
+		}
+		if err := r.endUnlistedSecrets(ctx, some, newest, now); err != nil {
 			return p, err
 		}
 		var due []string
@@ -90,7 +94,14 @@ func (s *Series) Prune(ctx context.Context, keep Retention, now time.Time, dry b
 
 // checkStrays fails if a file that was set aside as a stray may be the list of a backup, whose objects would then pass
 // for unneeded.
-func (s *Series) checkStrays() error {
+func (s *Series) checkStrays(ctx context.Context) error {
+	var rings []Object
+	for _, name := range s.strays {
+		rings = append(rings, ringOf(runOfList(name)))
+	}
+	if _, err := s.lookFor(ctx, rings); err != nil {
+		return err
+	}
 	unfinished, dates := map[ID]bool{}, s.dates()
 	for name := range s.sizes {
 		if run, ok := runOf(name); ok {
@@ -107,7 +118,7 @@ func (s *Series) checkStrays() error {
 	return nil
 }
 
-// Restorable describes what a restore of a backup would find, based only on a listing of the destination.
+// Restorable describes what a restore of a backup would find, as far as that shows without downloading objects.
 type Restorable struct {
 	Number  uint64
 	Time    time.Time
@@ -123,9 +134,10 @@ type Restorable struct {
 // Broken reports whether a restore would fail.
 func (r Restorable) Broken() bool { return r.Missing > 0 || r.SecretsOf == 0 }
 
-// Restorable describes a backup without considering the secrets of later backups. See [LendSecrets].
+// Restorable describes a backup without considering the secrets of later backups. See [LendSecrets]. The series
+// must have looked for the objects, as [Series.Each] does.
 func (s *Series) Restorable(l *List) Restorable {
-	r, own := Restorable{Number: l.Number, Time: l.Time(), olderEnd: l.olderSecretsEnd()}, s.HasSecrets(l)
+	r, own := Restorable{Number: l.Number, Time: l.Time(), olderEnd: l.olderSecretsEnd()}, s.knowsSecrets(l)
 	if own {
 		r.SecretsOf, r.SecretsTime = r.Number, r.Time
 	}

@@ -35,7 +35,7 @@ func (s *site) allWhole() {
 func TestPrune(t *testing.T) {
 	s := daily(t, 12)
 	before := maps.Clone(s.files)
-	dry := must(s.find().Prune(t.Context(), Retention{Keep: 8 * day}, time.Now(), true))
+	dry := must(s.listAll().Prune(t.Context(), Retention{Keep: 8 * day}, time.Now(), true))
 	for left := 0; left < dry.Files; left += 3 { // it is interrupted
 		s.fault = func(verb, _ string) error {
 			if verb == "delete" && len(before)-len(s.files) == left {
@@ -43,14 +43,14 @@ func TestPrune(t *testing.T) {
 			}
 			return nil
 		}
-		if _, err := s.find().Prune(t.Context(), Retention{Keep: 8 * day},
+		if _, err := s.listAll().Prune(t.Context(), Retention{Keep: 8 * day},
 			time.Now(), false); !errors.Is(err, errAway) {
 			t.Fatal(err)
 		}
 		s.allWhole()
 	}
 	s.files, s.fault = maps.Clone(before), nil
-	p := must(s.find().Prune(t.Context(), Retention{Keep: 8 * day}, time.Now(), false))
+	p := must(s.listAll().Prune(t.Context(), Retention{Keep: 8 * day}, time.Now(), false))
 	if !reflect.DeepEqual(p, dry) || p.Backups != 4 || len(p.Kept) != 8 || len(before)-len(s.files) != p.Files ||
 		len(s.with("/bodies-")) != 9 {
 		t.Errorf("%+v, a dry run %+v, %d objects of bodies", p, dry, len(s.with("/bodies-")))
@@ -59,7 +59,7 @@ func TestPrune(t *testing.T) {
 		t.Errorf("backup 5 has %d bodies, and the secrets of %d", len(c.bodies), c.secretsOf)
 	}
 	// Backups stop, nobody notices, and pruning goes on.
-	if p := must(s.find().Prune(t.Context(), Retention{Keep: day}, time.Now().Add(400*day), false)); len(p.Kept) != 2 {
+	if p := must(s.listAll().Prune(t.Context(), Retention{Keep: day}, time.Now().Add(400*day), false)); len(p.Kept) != 2 {
 		t.Errorf("%+v", p)
 	}
 	s.whole()
@@ -73,7 +73,7 @@ func TestPruneKeepsWhatALockedListNeeds(t *testing.T) {
 		}
 		return nil
 	}
-	if p := must(s.find().Prune(t.Context(), Retention{Keep: time.Hour}, time.Now(), false)); p.Refused != 4 ||
+	if p := must(s.listAll().Prune(t.Context(), Retention{Keep: time.Hour}, time.Now(), false)); p.Refused != 4 ||
 		len(p.Kept) != 6 {
 		t.Errorf("%+v", p)
 	}
@@ -85,7 +85,7 @@ func TestPruneDeletesNothingForABrokenBackup(t *testing.T) {
 		s := daily(t, 8)
 		names, files := s.with(kind), len(s.files)
 		s.files[names[len(names)-1]] = []byte("x")
-		if _, err := s.find().Prune(t.Context(), Retention{Keep: day}, time.Now(), false); !spoilt(err) ||
+		if _, err := s.listAll().Prune(t.Context(), Retention{Keep: day}, time.Now(), false); !spoilt(err) ||
 			len(s.files) != files {
 			t.Errorf("%s: %v", kind, err)
 		}
@@ -97,7 +97,7 @@ func TestOldSecretsStayWhileTheNewestRingIsDamaged(t *testing.T) {
 	s := daily(t, 2)
 	newest := must(s.find().newest(t.Context()))
 	s.files[s.with(runDir + newest.Run.String() + "/ring-")[0]][9] ^= 1
-	if _, err := s.find().Prune(t.Context(), Retention{Keep: 15 * day}, time.Now().Add(7*day), false); !spoilt(err) {
+	if _, err := s.listAll().Prune(t.Context(), Retention{Keep: 15 * day}, time.Now().Add(7*day), false); !spoilt(err) {
 		t.Errorf("prune passes over the ring: %v", err)
 	}
 	if _, err := s.restore(1, Head{}, s.keys...); err != nil {
@@ -108,7 +108,7 @@ func TestOldSecretsStayWhileTheNewestRingIsDamaged(t *testing.T) {
 func TestPruneKeepsTwoBackupsWhenANumberIsMissing(t *testing.T) {
 	s := daily(t, 5)
 	delete(s.files, s.with(listDir)[3]) // as an operator does with a damaged list
-	if p := must(s.find().Prune(t.Context(), Retention{Keep: time.Hour}, time.Now(), false)); len(p.Kept) != 2 {
+	if p := must(s.listAll().Prune(t.Context(), Retention{Keep: time.Hour}, time.Now(), false)); len(p.Kept) != 2 {
 		t.Errorf("%+v", p)
 	}
 	s.allWhole()
@@ -143,7 +143,7 @@ func TestRunEndsOldSecrets(t *testing.T) {
 func TestSecretsEndBesideADamagedList(t *testing.T) {
 	s := daily(t, 9)
 	s.files[s.with(listDir)[0]][9]++
-	if _, err := s.find().Prune(t.Context(), Retention{Keep: day}, time.Now(), false); !spoilt(err) ||
+	if _, err := s.listAll().Prune(t.Context(), Retention{Keep: day}, time.Now(), false); !spoilt(err) ||
 		len(s.with(secretsDir)) != 6 {
 		t.Errorf("%d secrets are left: %v", len(s.with(secretsDir)), err)
 	}

@@ -61,8 +61,7 @@ func (r *removal) noteDeletion(name string, err error) error {
 	switch {
 	case err == nil:
 		r.Files, r.Bytes, r.gone[name] = r.Files+1, r.Bytes+size, size
-		delete(r.series.sizes, name)
-		r.series.indexed = nil
+		r.series.noteAbsent(name)
 		return nil
 	case errors.Is(err, destination.ErrLocked):
 		r.Locked++

@@ -28,6 +28,8 @@ func inBucket(s *site) *bucket {
 	return b
 }
 
+func (b *bucket) listAll() *Series { return withAllFiles(b.t, b.find()) }
+
 // stamp dates all new files with the site's time.
 func (b *bucket) stamp() {
 	for name := range b.files {
@@ -124,12 +126,12 @@ func (s *site) refuseDeletes(err error) {
 func TestPruneTellsALockFromARefusal(t *testing.T) {
 	s := daily(t, 9)
 	s.refuseDeletes(fmt.Errorf("%w: AccessDenied", destination.ErrRefused))
-	p := must(s.find().Prune(t.Context(), Retention{Keep: day}, time.Now(), false))
+	p := must(s.listAll().Prune(t.Context(), Retention{Keep: day}, time.Now(), false))
 	if p.Failure == nil || !strings.Contains(p.Failure.Error(), "AccessDenied") || p.Locked != 0 || p.Secrets != 3 {
 		t.Errorf("without the permission: %+v", p.Removed)
 	}
 	s.refuseDeletes(errors.Join(destination.ErrRefused, destination.ErrLocked))
-	if p := must(s.find().Prune(t.Context(), Retention{Keep: day}, time.Now(), false)); p.Failure != nil ||
+	if p := must(s.listAll().Prune(t.Context(), Retention{Keep: day}, time.Now(), false)); p.Failure != nil ||
 		p.Locked != 10 {
 		t.Errorf("under a lock: %+v", p.Removed)
 	}
@@ -146,7 +148,9 @@ func TestHiddenSecretsAreNotDestroyed(t *testing.T) {
 	if oldest := b.oldest(); oldest.UnixMilli() != SecretsUnknownMillis {
 		t.Errorf("without a list of versions, the oldest secrets are said to be from %v", oldest)
 	}
-	prune := func() Pruned { return must(b.find().Prune(t.Context(), Retention{Keep: 30 * day}, time.Now(), false)) }
+	prune := func() Pruned {
+		return must(b.listAll().Prune(t.Context(), Retention{Keep: 30 * day}, time.Now(), false))
+	}
 	if p := prune(); !errors.Is(p.Failure, destination.ErrVersionsUnknown) {
 		t.Errorf("without a list of versions: %+v", p.Removed)
 	}
@@ -165,7 +169,7 @@ func TestPruneSaysWhatCanBeRestored(t *testing.T) {
 	delete(s.files, s.with("/summary-")[5])
 	delete(s.files, s.with(secretsDir)[6])
 	for _, dry := range []bool{true, false} {
-		kept := must(s.find().Prune(t.Context(), Retention{Keep: 30 * day}, time.Now(), dry)).Kept
+		kept := must(s.listAll().Prune(t.Context(), Retention{Keep: 30 * day}, time.Now(), dry)).Kept
 		if len(kept) != 9 || kept[0].SecretsOf != 4 || !kept[0].SecretsTime.Equal(kept[3].Time) {
 			t.Fatalf("%+v", kept)
 		}
@@ -186,12 +190,12 @@ func TestClockThatWasAheadExtendsNoSecrets(t *testing.T) {
 	for s.now = right; s.now.Before(time.Now().Add(-time.Hour)); s.now = s.now.Add(3 * day) {
 		s.backUp()
 	}
-	if must(s.find().Prune(t.Context(), Retention{Keep: 30 * day},
+	if must(s.listAll().Prune(t.Context(), Retention{Keep: 30 * day},
 		time.Now(), false)); len(s.with(secretsDir+ahead)) > 0 {
 		t.Error("the secrets stay")
 	}
 	s.allWhole()
-	if must(s.find().Prune(t.Context(), Retention{Keep: day}, time.Now(), false)); len(s.with(ahead)) > 0 {
+	if must(s.listAll().Prune(t.Context(), Retention{Keep: day}, time.Now(), false)); len(s.with(ahead)) > 0 {
 		t.Errorf("%q stay", s.with(ahead))
 	}
 	s.whole()
@@ -206,11 +210,11 @@ func TestLeftoversGoUnlessARunMayNeedThem(t *testing.T) {
 	remove := func(s *Series, idle bool, after time.Duration) Leftovers {
 		return must(s.RemoveLeftovers(t.Context(), idle, b.now.Add(after), false))
 	}
-	if left := remove(b.find(), false, time.Minute); left.Files > 0 || left.Spared < 1000 {
+	if left := remove(b.listAll(), false, time.Minute); left.Files > 0 || left.Spared < 1000 {
 		t.Errorf("of a run that may be at work: %+v", left)
 	}
 	// A run begins just before the parts go.
-	series, before := b.find(), maps.Clone(b.files)
+	series, before := b.listAll(), maps.Clone(b.files)
 	next, err := b.begin()
 	begun := b.files
 	b.files, b.fault = before, func(verb, _ string) error {
@@ -227,11 +231,11 @@ func TestLeftoversGoUnlessARunMayNeedThem(t *testing.T) {
 
 	// Its list is lost, and may be brought back.
 	delete(b.files, b.with(listDir)[1])
-	if b.stamp(); remove(b.find(), false, day).Files > 0 {
+	if b.stamp(); remove(b.listAll(), false, day).Files > 0 {
 		t.Error("a run with a summary passes for one that has failed")
 	}
 	delete(b.files, b.with(next.list.Run.String() + "/summary-")[0])
-	if remove(b.find(), false, 2*runSilence); len(b.with(failed)) > 0 || len(b.files) != files-1 { // less a part
+	if remove(b.listAll(), false, 2*runSilence); len(b.with(failed)) > 0 || len(b.files) != files-1 { // less a part
 		t.Errorf("%d files of %d are left", len(b.files), files)
 	}
 	b.allWhole()
@@ -341,7 +345,7 @@ func TestBackdatedBackupsEndNoOthers(t *testing.T) {
 	s.now = s.now.Add(-365 * day)
 	s.backUp()
 	s.backUp()
-	if p := must(s.find().Prune(t.Context(), Retention{Keep: 15 * day}, time.Now(), false)); len(p.Kept) != 5 ||
+	if p := must(s.listAll().Prune(t.Context(), Retention{Keep: 15 * day}, time.Now(), false)); len(p.Kept) != 5 ||
 		p.Kept[0].SecretsOf != 1 {
 		t.Errorf("%+v", p)
 	}
@@ -355,8 +359,8 @@ func TestStraysMakeNoBackupPassForLeftovers(t *testing.T) {
 		s.files[s.prefix()+numberedName(listDir, 10+i, fourth)] = []byte("x")
 	}
 	files := len(s.files)
-	_, err := s.find().Prune(t.Context(), Retention{Keep: 30 * day}, time.Now(), false)
-	_, leftErr := s.find().RemoveLeftovers(t.Context(), true, time.Now(), false)
+	_, err := s.listAll().Prune(t.Context(), Retention{Keep: 30 * day}, time.Now(), false)
+	_, leftErr := s.listAll().RemoveLeftovers(t.Context(), true, time.Now(), false)
 	if !errors.Is(err, ErrDamaged) || !errors.Is(leftErr, ErrDamaged) || len(s.files) != files {
 		t.Errorf("%d files of %d are left: %v, %v", len(s.files), files, err, leftErr)
 	}

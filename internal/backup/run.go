@@ -239,7 +239,7 @@ func (r *Run) writeRing(ctx context.Context, roots []atrest.Root) (err error) {
 	if err != nil {
 		return err
 	}
-	r.ring = Object{Kind: KindRing, Run: r.list.Run, ID: r.list.Run}
+	r.ring = ringOf(r.list.Run)
 	r.objects = append(r.objects, &r.ring)
 	return r.put(ctx, &r.ring, file)
 }
@@ -340,10 +340,12 @@ func (r *Run) Finish(ctx context.Context, s *Summary) (*List, error) {
 		return nil, err
 	}
 	for _, o := range r.objects {
-		if err := r.series.present(o); err != nil {
-			return nil, fmt.Errorf("the destination lost an object that it had accepted: %w", err)
-		}
 		r.list.Objects = append(r.list.Objects, *o)
+	}
+	if err := r.series.checkPresent(ctx, r.list.Objects); spoilt(err) {
+		return nil, fmt.Errorf("the destination lost an object that it had accepted: %w", err)
+	} else if err != nil {
+		return nil, err
 	}
 	if err := r.putList(ctx, r.list.name(), &r.list); err != nil {
 		return nil, err

@@ -61,7 +61,7 @@ func TestInterruptedRunIsTakenUp(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.Close()
-	must(s.find().Prune(t.Context(), Retention{Keep: 0}, s.now.Add(30*day), false))
+	must(s.listAll().Prune(t.Context(), Retention{Keep: 0}, s.now.Add(30*day), false))
 	if l := s.backUp(); reused(l) < 1<<20 {
 		t.Errorf("only %d bytes were used again", reused(l))
 	}

@@ -88,6 +88,17 @@ func TestRequestsBesideManyOlderBackups(t *testing.T) {
 	count("a backup with all checks", 40, backUp)
 	watch := NewWatch(store, s.o.Cluster, SignerOf(s.o.Secret), "n1")
 	count("a node's check", 3, func() { must(must(0, watch.Read(ctx)), watch.Sees(ctx, s.o.After)) })
+	for _, what := range []string{"verify", "opening a backup"} {
+		count(what, 40, func() { // Listing all files takes 51 pages.
+			series := must(Find(ctx, store, SignerOf(s.o.Secret)))
+			l := must(series.Backup(ctx, 0, Head{}))
+			if what != "verify" {
+				must(must(series.Open(ctx, l, s.keys)).Ledger(ctx, Head{}))
+			} else if v := must(series.Verify(ctx, l, Head{}, false, new(Progress))); v.Faults != nil {
+				t.Error(v.Faults)
+			}
+		})
+	}
 	count("backup init", 20, func() {
 		trial := Trial{s.o.Cluster, SignerOf(s.o.Secret), ID{1}}
 		_, newest, err := trial.Begin(ctx, "s3://"+s3test.Bucket+"?endpoint="+server.URL, s.o.After)
@@ -160,12 +171,12 @@ func everyMinute(t *testing.T) (s *site, now time.Time) {
 
 func TestPruneThinsOnlyWhenAsked(t *testing.T) {
 	s, now := everyMinute(t)
-	if p := must(s.find().Prune(t.Context(), Retention{Keep: 15 * day}, now, false)); p.Files != 0 {
+	if p := must(s.listAll().Prune(t.Context(), Retention{Keep: 15 * day}, now, false)); p.Files != 0 {
 		t.Errorf("%+v", p)
 	}
 	for range 2 {
 		var kept []uint64
-		for _, r := range must(s.find().Prune(t.Context(), Retention{15 * day, 10 * time.Minute}, now, false)).Kept {
+		for _, r := range must(s.listAll().Prune(t.Context(), Retention{15 * day, 10 * time.Minute}, now, false)).Kept {
 			kept = append(kept, r.Number)
 		}
 		if fmt.Sprint(kept) != "[1 2 11 21 31 32 33 34 35 36 37 38 39 40]" || len(s.with(secretsDir)) != len(kept) {
@@ -183,7 +194,7 @@ func TestThinningEndsAtALock(t *testing.T) {
 		}
 		return nil
 	}
-	p := must(s.find().Prune(t.Context(), Retention{15 * day, time.Hour}, now, false))
+	p := must(s.listAll().Prune(t.Context(), Retention{15 * day, time.Hour}, now, false))
 	if len(p.Kept) != 40 || p.Locked == 0 || p.Locked > smallInFlight {
 		t.Errorf("%d are kept, and %d were tried", len(p.Kept), p.Locked)
 	}

@@ -23,19 +23,41 @@ func (s *Series) secretsEnded(l *List) bool {
 
 // secretsIndex has what it takes to find the secrets for one backup, so that a pass over all need not sort them again.
 type secretsIndex struct {
-	dates       map[ID]time.Time
-	withSecrets []string // the lists whose runs have secrets
+	dates   map[ID]time.Time
+	lenders []string // the lists that may have their secrets: see listLenders
 }
 
 func (s *Series) index() *secretsIndex {
 	if s.indexed == nil {
-		runs := s.secretRuns()
-		s.indexed = &secretsIndex{s.dates(), only(s.numbered(listDir), func(name string) bool {
+		runs, dates, lists := s.secretRuns(), s.dates(), s.numbered(listDir)
+		s.indexed = &secretsIndex{dates, only(lists, func(name string) bool {
 			_, found := slices.BinarySearchFunc(runs, runOfList(name), ID.compare)
-			return found
+			return found || time.Since(dates[runOfList(name)]) <= SecretsLife || name == lists[len(lists)-1]
 		})}
 	}
 	return s.indexed
+}
+
+// listLenders returns the lists after l that may have their secrets, the oldest first. Those are the ones whose secrets
+// must still exist, and the earlier ones whose secrets the destination lists.
+func (s *Series) listLenders(ctx context.Context, l *List) ([]string, error) {
+	if s.listed == indexFiles {
+		dir := s.prefix + secretsDir
+		expired := destination.Range{
+			After: dir + l.Run.timePrefix(), Before: dir + NewID(time.Now().Add(-SecretsLife)).timePrefix(),
+		}
+		if expired.After < expired.Before {
+			if err := s.listMore(ctx, expired); err != nil {
+				return nil, &Fault{"the destination", ErrUnread, err}
+			}
+		}
+	}
+	lenders := s.index().lenders
+	i, found := slices.BinarySearch(lenders, l.name())
+	if found {
+		i++
+	}
+	return lenders[i:], nil
 }
 
 // dates returns, for the run of each backup, the time by which it had begun. That is its own time, unless a later
@@ -69,7 +91,7 @@ func (s *Series) deletionDates(now time.Time) map[ID]time.Time {
 // does not tell of these, it returns the others with [destination.ErrVersionsUnknown].
 func withHidden(ctx context.Context, store destination.Store, prefix string, within ...destination.Range) (
 	[]destination.Object, error) {
-	objects, err := store.List(ctx, prefix, within...)
+	objects, err := listToEnd(ctx, store, prefix, within...)
 	if err != nil {
 		return nil, err
 	}
@@ -93,6 +115,20 @@ func (r *removal) endSecrets(ctx context.Context, newest *List, now time.Time) e
 		return err
 	}
 	return r.removeSecrets(ctx, newest, r.series.endedSecrets(objects, newest, now))
+}
+
+// endUnlistedSecrets looks for the objects of some backups that the listing has left out. It deletes the secrets among
+// them that have ended.
+func (r *removal) endUnlistedSecrets(ctx context.Context, lists []*List, newest *List, now time.Time) error {
+	found, err := r.series.lookForAll(ctx, lists)
+	found = slices.DeleteFunc(found, func(o destination.Object) bool { return !strings.HasPrefix(o.Name, secretsDir) })
+	if len(found) == 0 {
+		return err
+	}
+	if ended := r.series.endedSecrets(found, newest, now); len(ended) > 0 {
+		return r.removeSecrets(ctx, newest, ended)
+	}
+	return nil
 }
 
 // endedSecrets returns the secrets among some files that have ended. Those of the newest backup stay at any age.
@@ -131,7 +167,7 @@ func (r *removal) removeSecrets(ctx context.Context, newest *List, ended []desti
 	_, err := r.removeAll(ctx, names)
 	r.Secrets += r.Refused - stayed
 	for _, name := range hidden { // No restore can read those that stay.
-		delete(r.series.sizes, name)
+		r.series.noteAbsent(name)
 	}
 	return err
 }

@@ -3,7 +3,6 @@ package backup
 import (
 	"context"
 	"iter"
-	"slices"
 	"time"
 
 	"github.com/sealmq/sealmq/internal/codec"
@@ -14,21 +13,18 @@ import (
 // Before returns the backups whose recovery point is before t, newest first. The zero time selects all backups. It
 // reads only the manifests that it returns, and yields an error for each manifest that cannot be read.
 func (s *Series) Before(ctx context.Context, t time.Time) iter.Seq2[*List, error] {
-	return func(yield func(*List, error) bool) {
-		for _, name := range slices.Backward(s.numbered(listDir)) {
-			if !t.IsZero() && !runOfList(name).Time().Before(t) {
-				continue
-			}
-			if !yield(s.readList(ctx, name)) {
-				return
-			}
-		}
-	}
+	return s.manifests(ctx, func(name string) bool { return t.IsZero() || runOfList(name).Time().Before(t) })
 }
 
 // SecretsGone reports whether a backup's secrets have expired and been deleted. Older secrets are deleted first, so a
 // mailbox that was removed before this backup can no longer be read.
-func (s *Series) SecretsGone(l *List) bool { return !s.HasSecrets(l) && s.secretsEnded(l) }
+func (s *Series) SecretsGone(ctx context.Context, l *List) (bool, error) {
+	if !s.secretsEnded(l) {
+		return false, nil
+	}
+	has, err := s.HasSecrets(ctx, l)
+	return !has && err == nil, err
+}
 
 // Only returns a manifest for a subset of the backup: the objects that keep accepts, the summary, and their key rings.
 // [Series.Open] then ignores all other objects, even if they are missing.

@@ -5,8 +5,10 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/sealmq/sealmq/internal/atrest"
 	"github.com/sealmq/sealmq/internal/backup/destination"
@@ -19,7 +21,9 @@ type Series struct {
 
 	store  destination.Store
 	prefix string
+	listed scope
 	sizes  map[string]int64 // by name below the prefix
+	absent map[string]bool  // the files that a read has not found, or that were deleted
 	strays []string         // files that only have the name of a list: see sift
 	others []*Series        // of the same cluster, before and after restores
 
@@ -29,31 +33,29 @@ type Series struct {
 func newSeries(store destination.Store, cluster [16]byte, signer Signer) *Series {
 	return &Series{
 		Cluster: cluster, Signer: signer, store: store, prefix: prefixOf(cluster, signer), sizes: map[string]int64{},
+		absent: map[string]bool{},
 	}
 }
 
-// Find returns the series of a signer.
+// Find returns the series of a signer. It lists only the index of the destination; see [Series.ListAll].
 func Find(ctx context.Context, store destination.Store, signer Signer) (*Series, error) {
-	objects, err := store.List(ctx, "")
+	objects, err := listToEnd(ctx, store, "", indexRange)
 	if err != nil {
 		return nil, &Fault{"the destination", ErrUnread, err}
 	}
 	all := allSeries(store, objects)
+	for _, s := range all {
+		s.listed = indexFiles
+	}
 	i := slices.IndexFunc(all, func(s *Series) bool { return s.Signer == signer })
 	if i < 0 {
 		return nil, ErrForeign
 	}
 	found := all[i]
 	found.others = slices.DeleteFunc(all, func(s *Series) bool { return s == found || s.Cluster != found.Cluster })
-	for _, some := range [][]*Series{{found}, found.others} {
-		reads := strayReads
-		for _, s := range some {
-			if err := s.sift(ctx, &reads); err != nil {
-				return nil, err
-			}
-		}
-	}
-	return found, nil
+	// A stray file must not pass for the newest backup. Whoever needs that backup gets the error of reading it.
+	_, _ = found.newest(ctx)
+	return found, context.Cause(ctx)
 }
 
 // Others returns the cluster's other signers at the destination, except those in ignore. The series disregards the
@@ -73,16 +75,11 @@ func (s *Series) note(objects ...destination.Object) {
 	}
 }
 
-// list lists the series anew.
-func (s *Series) list(ctx context.Context) error {
-	objects, err := s.store.List(ctx, s.prefix)
-	if err != nil {
-		return err
-	}
-	clear(s.sizes)
-	s.note(objects...)
-	reads := strayReads
-	return s.sift(ctx, &reads)
+// noteAbsent makes a file count as missing, even if a read would find it.
+func (s *Series) noteAbsent(name string) {
+	s.indexed = nil
+	s.absent[name] = true
+	delete(s.sizes, name)
 }
 
 var errNoMarker = errors.New(`the marker file of "sealmq backup init" is missing at the destination. ` +
@@ -91,7 +88,7 @@ var errNoMarker = errors.New(`the marker file of "sealmq backup init" is missing
 // look lists some ranges anew for a node that is going to write to the series, and forgets all other files. It does not
 // sift the lists.
 func (s *Series) look(ctx context.Context, within ...destination.Range) error {
-	clear(s.sizes)
+	s.forgetFiles()
 	if err := s.checkMarker(ctx); err != nil || len(within) == 0 {
 		return err
 	}
@@ -140,7 +137,8 @@ func (s *Series) numbered(dir string) []string {
 	return slices.DeleteFunc(s.names(dir), func(name string) bool { return numberOf(dir, name) == 0 })
 }
 
-// present returns a fault if the destination does not list an object with its size.
+// present returns a fault unless the series knows of an object with its size. It may lack objects that a listing has
+// left out, unless [Series.lookFor] has come first.
 func (s *Series) present(o *Object) error {
 	switch size, there := s.sizes[o.name()]; {
 	case !there:
@@ -213,10 +211,34 @@ func (s *Series) readLists(ctx context.Context, names []string) ([]*List, []erro
 // spoilt reports whether an error says that a file is of no use, and never will be.
 func spoilt(err error) bool { return errors.Is(err, ErrDamaged) || errors.Is(err, ErrMissing) }
 
+// manifests yields the backups whose names are wanted, newest first, or the error from reading each. Only a listing of
+// all files tells a damaged manifest from a stray file, so the first that fails leads to one.
+func (s *Series) manifests(ctx context.Context, wanted func(name string) bool) iter.Seq2[*List, error] {
+	return func(yield func(*List, error) bool) {
+		for _, name := range slices.Backward(only(s.numbered(listDir), wanted)) {
+			if _, listed := s.sizes[name]; !listed {
+				continue
+			}
+			l, err := s.readList(ctx, name)
+			if s.listed == indexFiles && errors.Is(err, ErrDamaged) {
+				if err = s.ListAll(ctx); err == nil {
+					if _, listed := s.sizes[name]; !listed {
+						continue
+					}
+					l, err = s.readList(ctx, name) // The limit of its size has grown.
+				}
+			}
+			if !yield(l, err) {
+				return
+			}
+		}
+	}
+}
+
 // newest returns the newest list that is not spoilt, an empty one if there is none.
 func (s *Series) newest(ctx context.Context) (*List, error) {
-	for _, name := range slices.Backward(s.numbered(listDir)) {
-		if l, err := s.readList(ctx, name); !spoilt(err) {
+	for l, err := range s.Before(ctx, time.Time{}) {
+		if !spoilt(err) {
 			return l, err
 		}
 	}
@@ -226,13 +248,12 @@ func (s *Series) newest(ctx context.Context) (*List, error) {
 // Backup returns the backup with the given number, or the newest backup if number is 0. It fails with [ErrOlder] unless
 // the destination contains the expected backup or a newer one.
 func (s *Series) Backup(ctx context.Context, number uint64, expect Head) (l *List, err error) {
-	for _, name := range slices.Backward(s.numbered(listDir)) {
-		if number == 0 || numberOf(listDir, name) == number {
-			if l, err = s.readList(ctx, name); err != nil || l.Number >= expect.Backup {
-				return l, err
-			}
-			break
+	wanted := func(name string) bool { return number == 0 || numberOf(listDir, name) == number }
+	for l, err = range s.manifests(ctx, wanted) {
+		if err != nil || l.Number >= expect.Backup {
+			return l, err
 		}
+		break
 	}
 	switch newest, err := s.newest(ctx); {
 	case err != nil:
@@ -245,10 +266,17 @@ func (s *Series) Backup(ctx context.Context, number uint64, expect Head) (l *Lis
 	return l, nil
 }
 
-// Each calls fn with every backup, oldest first, or with the error from reading its manifest.
+// Each calls fn with every backup, oldest first, or with the error from reading its manifest. It lists all files, so
+// that fn can call [Series.Restorable].
 func (s *Series) Each(ctx context.Context, fn func(*List, error) error) error {
+	if err := s.ListAll(ctx); err != nil {
+		return err
+	}
 	for names := range slices.Chunk(s.numbered(listDir), smallInFlight) {
 		lists, errs := s.readLists(ctx, names)
+		if _, err := s.lookForAll(ctx, lists); err != nil {
+			return err
+		}
 		for i, l := range lists {
 			if err := fn(l, errs[i]); err != nil {
 				return err
@@ -259,7 +287,13 @@ func (s *Series) Each(ctx context.Context, fn func(*List, error) error) error {
 }
 
 // HasSecrets reports whether a backup still has its own secrets.
-func (s *Series) HasSecrets(l *List) bool {
+func (s *Series) HasSecrets(ctx context.Context, l *List) (bool, error) {
+	_, err := s.lookFor(ctx, l.secrets())
+	return err == nil && s.knowsSecrets(l), err
+}
+
+// knowsSecrets is HasSecrets by what the series knows.
+func (s *Series) knowsSecrets(l *List) bool {
 	return !slices.ContainsFunc(l.secrets(), func(o Object) bool {
 		return errors.Is(s.present(&o), ErrMissing)
 	})
@@ -267,14 +301,21 @@ func (s *Series) HasSecrets(l *List) bool {
 
 // secretsFor returns the backup whose secrets go with l: l itself or, once its own have ended, the next that has them.
 func (s *Series) secretsFor(ctx context.Context, l *List) (*List, error) {
-	if s.HasSecrets(l) || !s.secretsEnded(l) {
-		return l, nil
+	if gone, err := s.SecretsGone(ctx, l); !gone {
+		return l, err
 	}
-	for _, name := range s.index().withSecrets {
-		if name <= l.name() {
+	lenders, err := s.listLenders(ctx, l)
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range lenders {
+		later, err := s.readList(ctx, name)
+		if spoilt(err) {
 			continue
+		} else if err != nil {
+			return nil, err
 		}
-		if later, err := s.readList(ctx, name); err == nil && s.HasSecrets(later) || err != nil && !spoilt(err) {
+		if has, err := s.HasSecrets(ctx, later); has || err != nil {
 			return later, err
 		}
 	}

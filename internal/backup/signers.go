@@ -54,7 +54,7 @@ func (s *Series) info() SignerInfo {
 
 // Signers returns the signers of all clusters at a destination, the one with the newest backup first.
 func Signers(ctx context.Context, store destination.Store) (signers []SignerInfo, err error) {
-	objects, err := store.List(ctx, "")
+	objects, err := listToEnd(ctx, store, "", indexRange)
 	if err != nil {
 		return nil, &Fault{"the destination", ErrUnread, err}
 	}

@@ -29,6 +29,8 @@ type memory struct {
 	lock  time.Duration
 	fault func(verb, name string) error // is called with the lock held
 	got   func(data []byte)             // too, with what Get returns
+	// end, if set, returns the beginning of a listing, where that ends without an error.
+	end func([]destination.Object) []destination.Object
 }
 
 func (m *memory) do(verb, name string, f func() error) error {
@@ -75,6 +77,9 @@ func (m *memory) List(_ context.Context, prefix string, within ...destination.Ra
 			if destination.InRanges(within, name) {
 				all = append(all, destination.Object{Name: name, Size: int64(len(m.files[name]))})
 			}
+		}
+		if m.end != nil {
+			all = m.end(all)
 		}
 		return nil
 	})
@@ -197,6 +202,14 @@ func (s *site) finish(r *Run, err error) (*List, error) {
 func (s *site) backUp() *List { return must(s.finish(s.begin())) }
 
 func (s *site) find() *Series { return must(Find(s.t.Context(), s.memory, SignerOf(s.o.Secret))) }
+
+// listAll returns the series as a prune needs it.
+func (s *site) listAll() *Series { return withAllFiles(s.t, s.find()) }
+
+func withAllFiles(t testing.TB, series *Series) *Series {
+	must(0, series.ListAll(t.Context()))
+	return series
+}
 
 // verify returns the first thing that is wrong with the newest backup.
 func (s *site) verify(expect Head) error {

@@ -70,7 +70,7 @@ func cycle(t *testing.T, d s3test.Dialect, kind string) {
 		}
 	}
 	prune := func(now time.Time) Pruned {
-		return must(must(Find(ctx, store, signer)).Prune(ctx, Retention{Keep: day}, now, false))
+		return must(withAllFiles(t, must(Find(ctx, store, signer))).Prune(ctx, Retention{Keep: day}, now, false))
 	}
 	if kind == "locked" {
 		endsFrom(9*day, 4)

@@ -83,7 +83,7 @@ func TestVerifyBesidePrune(t *testing.T) {
 		pruned = false
 		s.fault = func(string, string) error {
 			if left--; left == -1 {
-				pruned = must(after.find().Prune(t.Context(), Retention{Keep: 0}, time.Now(), false)).Backups == 2
+				pruned = must(after.listAll().Prune(t.Context(), Retention{Keep: 0}, time.Now(), false)).Backups == 2
 			}
 			return nil
 		}

@@ -27,7 +27,8 @@ type Verified struct {
 	Objects int
 	Bytes   int64
 	Faults  []*Fault
-	// Extra lists the files in the signer's directory that SealMQ would not have written. Restores ignore them.
+	// Extra lists the files in the signer's directory that SealMQ would not have written. Restores ignore them. Only
+	// with all does it cover the directories of the objects.
 	Extra []string
 
 	needed   map[string]bool // by name
@@ -61,6 +62,9 @@ func (v *Verified) NewestDamaged() (number uint64) {
 func (s *Series) Verify(ctx context.Context, l *List, expect Head, all bool, p *Progress) (*Verified, error) {
 	lists := []string{l.name()}
 	if all {
+		if err := s.ListAll(ctx); err != nil {
+			return nil, err
+		}
 		lists = s.numbered(listDir)
 	}
 	read := map[string]*Fault{} // by name; nil for an object that is whole
@@ -87,7 +91,7 @@ func (s *Series) Verify(ctx context.Context, l *List, expect Head, all bool, p *
 		if !slices.ContainsFunc(found.Faults, func(f *Fault) bool { return f.State == ErrMissing }) {
 			continue
 		}
-		if err := s.list(ctx); err != nil {
+		if err := s.listAgain(ctx); err != nil {
 			return nil, &Fault{"the destination", ErrUnread, err}
 		}
 		if _, there := s.sizes[l.name()]; there || s.info().Newest <= l.Number {
@@ -149,7 +153,7 @@ func (s *Series) survey(ctx context.Context, l *List, lists []string, read map[s
 // verifyRest adds the ledger, and the files that nothing needs.
 func (s *Series) verifyRest(ctx context.Context, v *Verified, expect Head) error {
 	// An entry may have come between the listing of the ledger and that of a backup which counts it.
-	if err := s.listMore(ctx, s.inDir(ledgerDir)); err != nil {
+	if err := s.listLedger(ctx); err != nil {
 		return &Fault{"the destination", ErrUnread, err}
 	}
 	var faults []error

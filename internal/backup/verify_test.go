@@ -82,7 +82,7 @@ func TestForeignAndExtraFiles(t *testing.T) {
 	for _, name := range extra {
 		s.files[s.prefix()+name] = []byte("x")
 	}
-	must(s.find().Prune(t.Context(), Retention{Keep: 0}, s.now.Add(30*day), false))
+	must(s.listAll().Prune(t.Context(), Retention{Keep: 0}, s.now.Add(30*day), false))
 	if v := must(s.find().Verify(t.Context(), l, Head{}, true, new(Progress))); len(v.Extra) != len(extra) {
 		t.Errorf("extra: %q", v.Extra)
 	}

@@ -27,7 +27,10 @@ type Pruning struct {
 // preparePrune checks this machine's clock, by which backups expire. It returns the state of the cluster's backups as
 // it is after the destination was listed, or nil if the cluster has not named the signer.
 func (s *Source) preparePrune(ctx context.Context) (*client.Backups, error) {
-	if _, err := s.CheckClock(ctx, time.Time{}); err != nil || !s.Asked {
+	if _, err := s.CheckClock(ctx, time.Time{}); err != nil {
+		return nil, err
+	}
+	if err := s.Series.ListAll(ctx); err != nil || !s.Asked {
 		return nil, err
 	}
 	return s.AskBackups(ctx, true)

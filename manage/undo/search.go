@@ -50,7 +50,9 @@ func (s *search) findExtract(ctx context.Context) (*restore.Extract, error) {
 		} else if x != nil || err != nil {
 			return x, err
 		}
-		if s.Series.SecretsGone(l) {
+		if gone, err := s.Series.SecretsGone(ctx, l); err != nil {
+			return nil, err
+		} else if gone {
 			break
 		}
 	}
@@ -149,7 +151,11 @@ const earlierBackups = 12
 func (s *search) findEarlierBackup(ctx context.Context, mb *storage.Mailbox) (number uint64, unsearched bool) {
 	searched := 0
 	for l, err := range s.Series.Before(ctx, time.UnixMilli(mb.CreatedMillis)) {
-		if err == nil && s.Series.SecretsGone(l) {
+		gone := false
+		if err == nil {
+			gone, err = s.Series.SecretsGone(ctx, l)
+		}
+		if gone {
 			break
 		}
 		searched++

@@ -168,7 +168,8 @@ func (b *bucket) listRange(ctx context.Context, prefix string, r Range) (objects
 	return objects, err
 }
 
-// trimPage returns those entries of a page that are in a range. It spares the listing the pages that have none.
+// trimPage returns those entries of a page that are in a range. It spares the listing the pages that have none. A
+// listing never ends in a directory that is left out, because SeaweedFS can take empty folders for the end.
 func (b *bucket) trimPage(p *page, entries []entry, r Range) (kept []entry) {
 	var last string
 	for _, e := range entries {
@@ -182,6 +183,7 @@ func (b *bucket) trimPage(p *page, entries []entry, r Range) (kept []entry) {
 		p.IsTruncated = false
 	} else if end := r.skipTo(last); end != "" {
 		p.skipTo = b.prefix + end
+		p.IsTruncated = true
 	}
 	return kept
 }

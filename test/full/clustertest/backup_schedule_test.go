@@ -47,6 +47,7 @@ func TestScheduleOutlastsPrunesAndTheLossOfEachNode(t *testing.T) {
 				return Try(admin.New(s.Admin).Backups(ctx)).In(t).Newest.Number >= wanted
 			})
 			listed := Try(backup.Find(ctx, store, s.Signer)).In(t)
+			Check(t, listed.ListAll(ctx))
 			Check(t, s.Start(node))
 			time.Sleep(2 * time.Second)
 			if p := Try(listed.Prune(ctx, backup.Retention{Keep: 1}, time.Now(), false)).In(t); p.Backups == 0 {

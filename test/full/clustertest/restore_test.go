@@ -205,7 +205,7 @@ func testRestoreTellsMailboxesOfOneIDApart(t *testing.T) {
 	Check(t, files.RemoveAll(expired))
 	from := s.Newest()
 	from.Backup = Try(from.Backup.Series.Open(ctx, first, []*backup.Key{s.Key})).In(t)
-	if reason := from.Backup.Series.Exactness(first).Reason(); reason != "secrets" {
+	if reason := from.Backup.Exactness().Reason(); reason != "secrets" {
 		t.Errorf("the reason for an inexact restore is %q", reason)
 	}
 	if r := Try(rebuild.Rehearse(ctx, TempDir(t), from)).In(t); len(r.Mailboxes) != 1 ||

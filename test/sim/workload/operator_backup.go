@@ -202,6 +202,9 @@ func (t *turn) prune() {
 	_, head, ok := t.backupStatus()
 	var pruned backup.Pruned
 	if !ok || !t.must("backup prune", t.withSeries(func(_ destination.Store, series *backup.Series) (err error) {
+		if err := series.ListAll(t.ctx); err != nil {
+			return err
+		}
 		status, _, ok := t.backupStatus() // as it is after the destination was listed
 		if !ok {
 			return nil

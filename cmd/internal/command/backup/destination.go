@@ -133,7 +133,8 @@ func listBackups(ctx context.Context, a *cli.App, o *restore.Source) error {
 	var faults []error
 	err := o.Series.Each(ctx, func(l *backup.List, err error) error {
 		if err == nil {
-			d.Items, all = append(d.Items, describeBackup(o, "", l)), append(all, o.Series.Restorable(l))
+			r := o.Series.Restorable(l)
+			d.Items, all = append(d.Items, describeBackup(o, "", l, r.SecretsOf != 0)), append(all, r)
 		} else if errors.Is(err, backup.ErrDamaged) {
 			faults, err = append(faults, err), nil
 		} else if errors.Is(err, backup.ErrMissing) { // It was pruned just now.
@@ -204,11 +205,11 @@ func listSigners(ctx context.Context, a *cli.App, store destination.Store, known
 }
 
 // describeBackup returns the document of a backup, as far as its list tells.
-func describeBackup(o *restore.Source, kind string, l *backup.List) api.Backup {
+func describeBackup(o *restore.Source, kind string, l *backup.List, hasSecrets bool) api.Backup {
 	d := api.Backup{
 		Kind: kind, Number: l.Number, Time: api.Time(l.Time()), Cluster: fmt.Sprintf("%x", o.Series.Cluster),
-		Objects: len(l.Objects), Ledger: l.Ledger, Lost: l.Lost(), Secrets: o.Series.HasSecrets(l),
-		Inexact: o.Series.Exactness(l).Reason(),
+		Objects: len(l.Objects), Ledger: l.Ledger, Lost: l.Lost(), Secrets: hasSecrets,
+		Inexact: l.RestoredExactness(hasSecrets).Reason(),
 	}
 	d.Bytes, d.Shipped = l.Bytes()
 	for _, r := range l.Recipients {
@@ -229,6 +230,10 @@ size (SHIPPED) and the secrets.`,
 		if err != nil {
 			return err
 		}
-		return a.Out.Document(describeBackup(o, "Backup", l))
+		hasSecrets, err := o.Series.HasSecrets(ctx, l)
+		if err != nil {
+			return err
+		}
+		return a.Out.Document(describeBackup(o, "Backup", l, hasSecrets))
 	})
 }

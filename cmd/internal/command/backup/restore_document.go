@@ -26,7 +26,7 @@ func describeResult(kind string, r *restore.Result, began time.Time) api.Restore
 		Rights:  api.Rights{Grants: clidoc.StoredGrantsOf(got.Grants), Blocks: []api.BlockItem{}},
 		Removed: clidoc.StoredGrantsOf(got.Removed), Groups: from.MailGroups(), BackupGroups: from.BackupGroups(),
 		Erasures: clidoc.ErasedOf(got.Erasures), Destination: r.Destination, Signer: from.Backup.Series.Signer.String(),
-		Inexact: from.Backup.Series.Exactness(l).Reason(), Omitted: restore.DescribeEntries(from.Omit),
+		Inexact: from.Backup.Exactness().Reason(), Omitted: restore.DescribeEntries(from.Omit),
 	}
 	d.Changes = api.Changes{
 		Differences: api.RestoreDifferences, Recorded: got.Recorded, FormerNodes: r.FormerNodes,

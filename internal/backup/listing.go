@@ -1,0 +1,157 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+
+	"github.com/sealmq/sealmq/internal/backup/destination"
+)
+
+// A destination can have millions of files, and some stores end a listing early without saying so. A reader therefore
+// lists only the index: the manifests, the ledger and the markers. It reads the files that these name, and a file is
+// missing only if reading it says so. Nothing names a manifest or an entry of the ledger, so their listing counts as
+// complete only when the store has nothing after its last name.
+
+// scope says which files of a series were listed.
+type scope uint8
+
+const (
+	someFiles scope = iota // the ranges that a run needs
+	indexFiles
+	allFiles
+)
+
+// indexRange leaves out the objects of the backups.
+var indexRange = destination.Range{Without: []string{runDir, secretsDir}}
+
+var errNotListed = errors.New("only the index of the destination was listed")
+
+// listToEnd is [destination.Store.List] for a listing that must not end early. It asks for more until none comes.
+func listToEnd(ctx context.Context, store destination.Store, prefix string, within ...destination.Range) (
+	all []destination.Object, err error) {
+	if len(within) == 0 {
+		within = []destination.Range{{}}
+	}
+	for _, r := range within {
+		for {
+			some, err := store.List(ctx, prefix, r)
+			if err != nil {
+				return nil, err
+			} else if len(some) == 0 {
+				break
+			}
+			r.After = some[len(some)-1].Name
+			if all == nil { // A copy of millions of entries would double the memory.
+				all = some
+			} else {
+				all = append(all, some...)
+			}
+		}
+	}
+	slices.SortFunc(all, compareNames)
+	return all, nil
+}
+
+// ListAll lists all files of the series, unless it has done so. That costs time and memory for each older backup.
+func (s *Series) ListAll(ctx context.Context) error {
+	if s.listed == allFiles {
+		return nil
+	}
+	if err := s.list(ctx); err != nil {
+		return &Fault{"the destination", ErrUnread, err}
+	}
+	return nil
+}
+
+// list lists all files of the series anew.
+func (s *Series) list(ctx context.Context) error {
+	objects, err := listToEnd(ctx, s.store, s.prefix)
+	if err != nil {
+		return err
+	}
+	s.forgetFiles()
+	s.note(objects...)
+	s.listed = allFiles
+	reads := strayReads
+	return s.sift(ctx, &reads)
+}
+
+// listAgain repeats the listing of a reader, after the destination may have changed.
+func (s *Series) listAgain(ctx context.Context) error {
+	if s.listed != indexFiles {
+		return s.list(ctx)
+	}
+	objects, err := listToEnd(ctx, s.store, s.prefix, indexRange)
+	if err == nil {
+		s.forgetFiles()
+		s.note(objects...)
+	}
+	return err
+}
+
+// listLedger adds the entries of the ledger to the series.
+func (s *Series) listLedger(ctx context.Context) error {
+	objects, err := listToEnd(ctx, s.store, s.prefix, s.inDir(ledgerDir))
+	s.note(objects...)
+	return err
+}
+
+func (s *Series) forgetFiles() {
+	clear(s.sizes)
+	clear(s.absent)
+}
+
+// lookFor tries to read those of some objects that the series does not know yet, so that [Series.present] is certain
+// of them all. It returns the ones that it has found, and downloads none.
+func (s *Series) lookFor(ctx context.Context, objects []Object) (found []destination.Object, err error) {
+	unknown := map[string]int64{}
+	for i := range objects {
+		name := objects[i].name()
+		if _, listed := s.sizes[name]; !listed && !s.absent[name] {
+			unknown[name] = objects[i].Size
+		}
+	}
+	for names := range slices.Chunk(slices.Sorted(maps.Keys(unknown)), smallInFlight) {
+		_, errs := inParallel(names, func(name string) ([]byte, error) { return s.store.Get(ctx, s.prefix+name, 0) })
+		for i, name := range names {
+			switch err := errs[i]; {
+			case ctx.Err() != nil:
+				return nil, context.Cause(ctx)
+			case errors.Is(err, destination.ErrNotFound):
+				s.absent[name] = true
+			case errors.Is(err, destination.ErrTooLarge):
+				s.sizes[name] = unknown[name]
+				found = append(found, destination.Object{Name: name, Size: unknown[name]})
+			case err == nil:
+				s.sizes[name] = 0
+			default:
+				return nil, &Fault{s.prefix + name, ErrUnread, err}
+			}
+		}
+	}
+	return found, nil
+}
+
+// lookForAll is lookFor with the objects of several lists, of which some may be nil.
+func (s *Series) lookForAll(ctx context.Context, lists []*List) ([]destination.Object, error) {
+	var unlisted []Object
+	for _, l := range lists {
+		for i := 0; l != nil && i < len(l.Objects); i++ {
+			if _, listed := s.sizes[l.Objects[i].name()]; !listed {
+				unlisted = append(unlisted, l.Objects[i])
+			}
+		}
+	}
+	return s.lookFor(ctx, unlisted)
+}
+
+// checkPresent returns a fault unless all objects exist.
+func (s *Series) checkPresent(ctx context.Context, objects []Object) error {
+	_, err := s.lookFor(ctx, objects)
+	for i := 0; i < len(objects) && err == nil; i++ {
+		err = s.present(&objects[i])
+	}
+	return err
+}
