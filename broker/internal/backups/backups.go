@@ -62,6 +62,7 @@ type Service struct {
 	lender   *lender
 	checker  *checker
 	initLock chan struct{} // a semaphore of one, held during Init, which waits for other nodes
+	trouble  trouble
 
 	mu         sync.Mutex
 	report     runReport // the last reply of the writing node, while this node leads

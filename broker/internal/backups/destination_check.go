@@ -14,6 +14,7 @@ import (
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/destination"
+	"github.com/sealmq/sealmq/internal/schema"
 )
 
 // Any node may have to make the next backup, or ship the ledger. So each one keeps checking that it can use the
@@ -51,6 +52,8 @@ type checker struct {
 	address string // the destination that this node has tested last
 	found   NodeResult
 	runErr  error // the error of a run that has failed since that test
+	// wholeAt is when the last test of that destination began that has read and written, and has passed.
+	wholeAt time.Time
 	// The results of the other nodes for othersAddress. Only the leader of the control group has them.
 	othersAddress string
 	others        []NodeResult
@@ -79,6 +82,19 @@ func (c *checker) ownResult(address string) NodeResult {
 	if t := c.trial; t != nil && t.address == address {
 		return t.found
 	}
+	return c.untestedResult()
+}
+
+var errOtherRun = errors.New("another node's run cannot use the destination")
+
+// recentResult is ownResult for a whole test that began within some time. Without one, it asks for such a test.
+func (c *checker) recentResult(address string, within time.Duration) NodeResult {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.address == address && time.Since(c.wholeAt) <= within {
+		return c.found
+	}
+	c.runErr = cmp.Or(c.runErr, errOtherRun)
 	return c.untestedResult()
 }
 
@@ -141,6 +157,7 @@ func (c *checker) watchDestination(ctx context.Context, address string, signer b
 				w = backup.NewWatch(store, c.o.Cluster, signer, c.o.Self)
 			}
 		}
+		began, whole := time.Now(), false
 		at, stop := c.whileDestination(ctx, address)
 		check, cancel := context.WithTimeoutCause(at, checkTimeout, errors.New("the destination does not respond"))
 		if err == nil {
@@ -151,6 +168,7 @@ func (c *checker) watchDestination(ctx context.Context, address string, signer b
 			err = w.Sees(check, min(settled, newest))
 			if err == nil {
 				err = w.Write(check, insist)
+				whole = err == nil
 				settled = newest
 				written = time.Now()
 				insist = errors.Is(err, destination.ErrRefused)
@@ -160,6 +178,9 @@ func (c *checker) watchDestination(ctx context.Context, address string, signer b
 		if at.Err() == nil {
 			read = time.Now()
 			c.recordResult(address, c.resultOf(err))
+			if whole {
+				c.noteWholeTest(began)
+			}
 		}
 		stop()
 	}
@@ -177,6 +198,9 @@ func newestAtDestination(row *machine.Backups) uint64 {
 func (c *checker) recordResult(address string, found NodeResult) {
 	c.mu.Lock()
 	failed := c.address == address && c.found.fails()
+	if c.address != address {
+		c.wholeAt = time.Time{}
+	}
 	c.address = address
 	c.found = found
 	c.mu.Unlock()
@@ -187,9 +211,19 @@ func (c *checker) recordResult(address string, found NodeResult) {
 	}
 }
 
+func (c *checker) noteWholeTest(began time.Time) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.wholeAt = began
+}
+
 // HandleCheck reports the result of this node's last test of a destination.
 func (b *Service) HandleCheck(_ string, call *peerrpc.DestinationCheck) error {
-	call.Verdict = b.checker.ownResult(call.Address).verdict()
+	if call.WithinMillis == 0 {
+		call.Verdict = b.checker.ownResult(call.Address).verdict()
+	} else {
+		call.Verdict = b.checker.recentResult(call.Address, schema.DurationOf(call.WithinMillis)).verdict()
+	}
 	return nil
 }
 

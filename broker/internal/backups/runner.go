@@ -27,6 +27,7 @@ type runner struct {
 	pauser  *pauser
 
 	checkedSetup atomic.Value // the destinationSetup of the last backup that this node has made
+	destination  keptStore
 
 	mu      sync.Mutex
 	points  map[uint16]*pointRows       // the latest of each group, until it is clear that this node does not need them
@@ -37,6 +38,7 @@ type runner struct {
 // run polls the backup row until ctx ends. It starts and cancels this node's writer, proposes the points that no cut
 // has provided, and releases the rows that no run needs.
 func (r *runner) run(ctx context.Context) {
+	defer r.destination.keep(nil, "")
 	writers := background.NewGroup(ctx)
 	defer writers.Stop()
 	var w *writer
@@ -51,6 +53,9 @@ func (r *runner) run(ctx context.Context) {
 			return at.taken || (wanted && at.point == row.Run.Point || ahead) && time.Since(at.since) < pointTimeout
 		})
 		if w != nil && w.row.Run.Point != row.Run.Point {
+			if err := w.retries.Err(); err != nil && w.row.Destination == row.Destination {
+				r.checker.recordResult(row.Destination, r.checker.resultOf(err)) // Its own test may hang for minutes.
+			}
 			w.cancel(errOvertaken)
 			w = nil
 		}

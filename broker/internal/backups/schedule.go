@@ -159,6 +159,7 @@ func (b *Service) watchRun(ctx context.Context, run storage.BackupRun) {
 		report.Failure = "the node does not respond"
 	}
 	if report.Failure == "" && report.Backup.Number == 0 {
+		b.handOverIfCutOff(ctx, run, report.Retrying)
 		return
 	}
 	err = b.updateRow(ctx, func(row *storage.Backups) error {

@@ -39,11 +39,17 @@ type writer struct {
 // writeBackup writes the backup to the destination, and then deletes expired secrets there.
 func (w *writer) writeBackup(ctx context.Context) (end peerrpc.BackupReport, err error) {
 	ctx = w.retries.Watch(ctx)
-	store, err := w.openDestination(w.row.Destination)
+	store, err := w.runner.destination.take(w.row.Destination, w.openDestination)
 	if err != nil {
 		return end, err
 	}
-	defer store.Close()
+	defer func() {
+		if err == nil {
+			w.runner.destination.keep(store, w.row.Destination)
+		} else { // The next attempt reads the store's CA certificates again.
+			store.Close()
+		}
+	}()
 	defer w.closeSources()
 	if err := w.openAtCut(ctx); err != nil {
 		return end, err

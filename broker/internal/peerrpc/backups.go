@@ -133,6 +133,9 @@ func (c *DestinationTrial) RequestFields(f *Fields) {
 type DestinationCheck struct {
 	Address string
 	Verdict
+	// WithinMillis, unless it is 0, asks for a test that has also written, and began at most so long ago. A node
+	// without one begins it, and replies that it has not tested. Nodes of 0.5.0 refuse such a call.
+	WithinMillis uint64
 }
 
 func (*DestinationCheck) Op() Op { return 9 }
@@ -140,6 +143,10 @@ func (*DestinationCheck) Op() Op { return 9 }
 func (c *DestinationCheck) RequestFields(f *Fields) {
 	f.Unused(16 + 32)
 	Bytes16(f, &c.Address)
+	if f.Trailing(c.WithinMillis != 0) {
+		U64(f, &c.WithinMillis)
+		f.Require(c.WithinMillis != 0)
+	}
 	f.End()
 }
 

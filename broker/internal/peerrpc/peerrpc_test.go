@@ -51,7 +51,7 @@ func examples() (map[string]Call, []Request) {
 		"complete":      &Complete{},
 		"audit":         &RecordAudit{machine.Audit{Act: act}, Outcome{3}},
 		"trial":         &DestinationTrial{id, [32]byte{9}, "/b", Verdict{true, "why"}},
-		"check":         &DestinationCheck{"/b", Verdict{false, "why"}},
+		"check":         &DestinationCheck{"/b", Verdict{false, "why"}, 0},
 		"setup":         &NodeSetup{backup.NodeSetup{Node: "a", Omitted: []string{"o"}}},
 		"certificate":   &KeepCertificate{seen, Outcome{3}},
 		"standing":      &ReplicaStatus{NodeStatus{true, false, "z", 1, 2, []GroupStatus{group}}},

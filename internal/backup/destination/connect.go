@@ -26,7 +26,7 @@ import (
 const usualRegion = "us-east-1"
 
 // answering holds the endpoints that have answered this process and have not been given up since. It outlives a bucket,
-// because a node opens the destination anew for each backup.
+// because a node opens the destination anew after a failed backup.
 var answering sync.Map
 
 // A client signs for one region.

@@ -6,7 +6,7 @@ import (
 	"sync"
 )
 
-// Retries knows why calls are being retried. It is safe for concurrent use.
+// Retries knows why calls are being retried, or that they make no progress. It is safe for concurrent use.
 type Retries struct {
 	mu    sync.Mutex
 	calls []*error // the last error of each such call

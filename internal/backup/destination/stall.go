@@ -13,14 +13,32 @@ var errStalled = errors.New("the destination is not responding")
 
 type progressKey struct{}
 
+// slowAfter is how long a call may make no progress before [Retries] tells of it.
+const slowAfter = 20 * time.Second
+
 // untilStalled returns a context that ends when progress has not been called with it for limit. So a slow destination
 // may take as long as it needs, and one that hangs is found out.
 func untilStalled(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	timer := time.AfterFunc(limit, func() { cancel(fmt.Errorf("%w: no progress for %v", errStalled, limit)) })
-	return context.WithValue(ctx, progressKey{}, func() { timer.Reset(limit) }), func() {
+	var reported error
+	slow := time.AfterFunc(slowAfter, func() {
+		reportRetry(ctx, &reported, errStalled)
+		if ctx.Err() != nil { // The call has ended meanwhile.
+			reportRetry(ctx, &reported, nil)
+		}
+	})
+	moved := func() {
+		timer.Reset(limit)
+		if !slow.Reset(slowAfter) {
+			reportRetry(ctx, &reported, nil)
+		}
+	}
+	return context.WithValue(ctx, progressKey{}, moved), func() {
 		timer.Stop()
+		slow.Stop()
 		cancel(nil)
+		reportRetry(ctx, &reported, nil)
 	}
 }
 
