@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -81,6 +82,14 @@ func (s *Series) RemoveFormer(ctx context.Context, f Former, now time.Time, dry 
 	for _, o := range objects {
 		r.series.sizes[o.Name] = o.Size
 	}
+	// Once the manifests are gone, nothing leads to the files that the listing has left out.
+	for names := range slices.Chunk(r.series.numbered(listDir), smallInFlight) {
+		lists, errs := r.series.readLists(ctx, names)
+		_, err := r.series.lookForAll(ctx, lists)
+		if err := cmp.Or(err, cmp.Or(slices.DeleteFunc(errs, isUseless)...)); err != nil {
+			return p, err
+		}
+	}
 	// Without its init files, a cluster that still runs with that signer writes no more, and says so.
 	if _, err := r.removeAll(ctx, r.series.names(initPrefix)); err != nil {
 		return p, err
@@ -103,6 +112,9 @@ func (s *Series) RemoveFormer(ctx context.Context, f Former, now time.Time, dry 
 	}
 	return p, r.confirm(ctx)
 }
+
+// isUseless reports whether the error of reading a manifest says that this version can never read it.
+func isUseless(err error) bool { return spoilt(err) || errors.Is(err, ErrVersion) }
 
 // mayRemove makes sure that the present signer has a backup in place of the former one's, and that the cluster which
 // asks is not a rehearsal that takes the real one for its predecessor.

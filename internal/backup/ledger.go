@@ -48,7 +48,7 @@ func (s *Series) lookAtLedger(ctx context.Context) error {
 	if err := s.look(ctx); err != nil {
 		return err
 	}
-	return s.listLedger(ctx)
+	return s.listWholeDir(ctx, ledgerDir)
 }
 
 // ShipLedger writes the ledger entries that are missing from a destination.

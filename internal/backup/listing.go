@@ -91,9 +91,9 @@ func (s *Series) listAgain(ctx context.Context) error {
 	return err
 }
 
-// listLedger adds the entries of the ledger to the series.
-func (s *Series) listLedger(ctx context.Context) error {
-	objects, err := listToEnd(ctx, s.store, s.prefix, s.inDir(ledgerDir))
+// listWholeDir adds the manifests or the entries of the ledger to the series.
+func (s *Series) listWholeDir(ctx context.Context, dir string) error {
+	objects, err := listToEnd(ctx, s.store, s.prefix, s.inDir(dir))
 	s.note(objects...)
 	return err
 }

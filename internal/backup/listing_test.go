@@ -158,6 +158,35 @@ func TestListingThatEndsEarlyFailsNoRun(t *testing.T) {
 	}
 }
 
+// hideSecrets leaves the secrets of a signer out of all listings.
+func (b *bucket) hideSecrets(signer Signer) {
+	b.end = func(all []destination.Object) []destination.Object {
+		return slices.DeleteFunc(all, func(o destination.Object) bool {
+			return strings.Contains(o.Name, signer.String()+"/"+secretsDir)
+		})
+	}
+}
+
+func TestUnlistedSecretsCompleteNoErasure(t *testing.T) {
+	b := inBucket(daily(t, 3))
+	b.hideSecrets(b.find().Signer)
+	if oldest := b.oldest(); oldest.UnixMilli() != SecretsUnknownMillis {
+		t.Errorf("the oldest secrets are said to be from %v", oldest)
+	}
+}
+
+func TestUnlistedSecretsOfAFormerSignerCountUntilTheyAreRemoved(t *testing.T) {
+	b, former, formerTime := restoredSite(t)
+	b.hideSecrets(former)
+	if oldest := b.oldest(); oldest.After(formerTime) {
+		t.Errorf("the oldest secrets are said to be from %v", oldest)
+	}
+	_, err := b.find().RemoveFormer(t.Context(), Former{Signer: former, Verified: 1}, b.now.Add(formerSilence), false)
+	if left := b.with(former.String() + "/" + secretsDir); err != nil || len(left) > 0 || !b.oldest().After(formerTime) {
+		t.Errorf("%v, and %q are left", err, left)
+	}
+}
+
 func TestPruneNeedsAllFiles(t *testing.T) {
 	s := withHistory(t)
 	_, pruning := s.find().Prune(t.Context(), Retention{}, time.Now(), false)

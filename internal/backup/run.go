@@ -51,6 +51,8 @@ type Run struct {
 	signer atrest.Signer
 	rings  *atrest.Rings
 	list   List
+	// previous has the secrets of the newest backup before this one, if there is one.
+	previous *List
 
 	exactness exactness.Code
 
@@ -135,6 +137,7 @@ func (r *Run) readEarlier(ctx context.Context) error {
 	for _, ring := range newest.of(KindRing, 0) {
 		r.protected[ring.Run] = true
 	}
+	r.previous = newest.Only(func(o *Object) bool { return o.Kind == KindSecrets })
 	r.list.Number = max(newest.Number, r.o.After) + 1
 	r.buildOnParts(ctx)
 	// An older backup may need files that were damaged and have been replaced since, which nobody remembers.

@@ -200,6 +200,9 @@ func (r *Run) EndSecrets(ctx context.Context, sure time.Time) (oldest time.Time,
 	if unknown == nil {
 		oldest, unknown = r.oldestSecrets(objects)
 	}
+	if unknown == nil {
+		unknown = r.checkSecretsListed(ctx, objects, oldest)
+	}
 	if unknown != nil {
 		return time.UnixMilli(SecretsUnknownMillis), fmt.Errorf("the age of the oldest secrets is unknown: %w", unknown)
 	}
@@ -275,6 +278,40 @@ func (r *Run) oldestSecrets(objects []destination.Object) (time.Time, error) {
 		}
 	}
 	return oldest, nil
+}
+
+// checkSecretsListed fails if secrets can be read that are older than the oldest which listSecrets has found. A listing
+// that ends early still begins with a signer's oldest secrets, unless it has none of them. The secrets of that signer's
+// newest backup show whether that is so.
+func (r *Run) checkSecretsListed(ctx context.Context, objects []destination.Object, oldest time.Time) error {
+	for _, s := range allSeries(r.series.store, objects) {
+		newest := r.previous
+		if s.Signer != r.series.Signer {
+			if len(s.secretRuns()) > 0 {
+				continue
+			}
+			s.listed = indexFiles
+			err := s.listWholeDir(ctx, listDir)
+			if err == nil {
+				newest, err = s.newest(ctx)
+			}
+			if err != nil {
+				return err
+			}
+		}
+		if !newest.Run.Time().Before(oldest) && s.Signer == r.series.Signer {
+			continue
+		}
+		own := newest.of(KindSecrets, 0)
+		if _, err := s.lookFor(ctx, own); err != nil {
+			return err
+		}
+		if slices.ContainsFunc(own, func(o Object) bool { return !errors.Is(s.present(&o), ErrMissing) }) {
+			return fmt.Errorf("the destination does not list the secrets of backup %d of signer %s, although they can "+
+				"be read", newest.Number, s.Signer)
+		}
+	}
+	return nil
 }
 
 // secretRuns returns the runs that have secrets, the oldest first.

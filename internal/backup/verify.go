@@ -153,7 +153,7 @@ func (s *Series) survey(ctx context.Context, l *List, lists []string, read map[s
 // verifyRest adds the ledger, and the files that nothing needs.
 func (s *Series) verifyRest(ctx context.Context, v *Verified, expect Head) error {
 	// An entry may have come between the listing of the ledger and that of a backup which counts it.
-	if err := s.listLedger(ctx); err != nil {
+	if err := s.listWholeDir(ctx, ledgerDir); err != nil {
 		return &Fault{"the destination", ErrUnread, err}
 	}
 	var faults []error
