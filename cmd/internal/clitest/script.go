@@ -25,14 +25,17 @@ func RunScripts(t *testing.T, p testscript.Params) {
 		"until": until, "capture": capture,
 	}
 	maps.Copy(commands, p.Cmds)
-	setup := p.Setup
+	setup, condition := p.Setup, p.Condition
 	p.Cmds, p.RequireExplicitExec = commands, true
 	// A script skips for lack of a program only under [!ci].
 	p.Condition = func(name string) (bool, error) {
-		if name != "ci" {
-			return false, fmt.Errorf("there is no condition %q", name)
+		switch {
+		case name == "ci":
+			return os.Getenv("CI") != "", nil
+		case condition != nil:
+			return condition(name)
 		}
-		return os.Getenv("CI") != "", nil
+		return false, fmt.Errorf("there is no condition %q", name)
 	}
 	p.Setup = func(e *testscript.Env) error {
 		first, second := reservePorts(e.T().(testing.TB))
