@@ -73,6 +73,9 @@ KUBERNETES_ENV = $(CACHE)/kubernetes-$(firstword $(shell cksum $(DEPLOY)/kuberne
 PACKAGE_ENV = $(CACHE)/python-$(firstword $(shell cksum client/python/packages.txt))
 VENV = $(CURDIR)/bin/venv
 
+STORES_LIST = cmd/sealmq/toolstest/testdata/stores.txt
+STORES_ENV = $(CACHE)/stores-$(firstword $(shell cksum $(STORES_LIST)))
+
 DOCS_ENV = $(CACHE)/docs-$(firstword $(shell cksum tools/docs/packages.txt))
 
 # $(call conda,DIR,FILE) installs the packages that FILE lists from conda-forge into DIR, once.
@@ -313,8 +316,10 @@ sim-exact: ## check that schedules replay exactly; the first run rebuilds all pa
 sim-planted: ## put known bugs back, one at a time, and report how soon the simulator finds each; FAULT= for one; CPU= for the limit
 	$(GO) run ./test/sim/planted $(if $(CPU),-cpu $(CPU)) $(FAULT)
 
-stores: ## the cycle of backups against real stores on loopback; STORES= for other programs than weed, such as minio
-	$(GO) test -count=1 -timeout 30m -v -run '^TestRealStores$$' ./cmd/sealmq/toolstest -stores '$(or $(STORES),weed)'
+stores: ## the cycle of backups against SeaweedFS on loopback; needs micromamba, or STORES= with the paths of weed or minio
+	@$(if $(STORES),,$(call conda,$(STORES_ENV),$(STORES_LIST)))
+	$(GO) test -count=1 -vet=off -timeout 30m -v -run '^TestRealStores$$' ./cmd/sealmq/toolstest \
+	  -stores '$(or $(STORES),$(STORES_ENV)/bin/weed)'
 
 soak: ## the tests that take minutes or hours, at their full size
 	$(GO) test -timeout 0 $(SOAK) -long

@@ -33,18 +33,23 @@ var realStores = flag.String("stores", "", "run the cycle of backups against the
 const storeKey, storeSecret = "sealmq-test", "sealmq-test-secret"
 
 // TestRealStores starts each store on loopback, and runs testdata/stores.txtar against three kinds of bucket.
+// testdata/stores_pages.txtar then kills the store, and gives it more files than one page of a listing.
 func TestRealStores(t *testing.T) {
 	if *realStores == "" {
 		t.Skip("not run: -stores names no program (make stores)")
 	}
 	for program := range strings.FieldsSeq(*realStores) {
 		t.Run(filepath.Base(program), func(t *testing.T) {
-			client, limits := startStore(t, program), filepath.Base(program) == "minio"
+			client, restart := startStore(t, program)
+			limits := filepath.Base(program) == "minio"
 			for _, kind := range []string{"plain", "versioned", "locked"} {
-				t.Run(kind, func(t *testing.T) { realBucket{t.Context(), client, kind, limits}.run(t) })
+				t.Run(kind, func(t *testing.T) { realBucket{t.Context(), client, kind, limits}.run(t, "stores", nil) })
 			}
 			t.Run("dialect", func(t *testing.T) {
 				compareDialect(t, client, map[bool]s3test.Dialect{true: s3test.MinIO, false: s3test.SeaweedFS}[limits])
+			})
+			t.Run("pages", func(t *testing.T) {
+				realBucket{t.Context(), client, "pages", limits}.run(t, "stores_pages", restart)
 			})
 		})
 	}
@@ -76,7 +81,8 @@ func connectStore(host, key string) (*minio.Client, error) {
 }
 
 // startStore starts SeaweedFS or MinIO until the test ends, with every port on loopback and nothing that calls home.
-func startStore(t *testing.T, program string) *minio.Client {
+// restart kills the store, and starts it again.
+func startStore(t *testing.T, program string) (_ *minio.Client, restart func() error) {
 	path, err := exec.LookPath(program)
 	if err != nil {
 		t.Fatalf("%v: install seaweedfs or minio-server, as docs/internals/testing.md says", err)
@@ -102,31 +108,48 @@ func startStore(t *testing.T, program string) *minio.Client {
 	default:
 		t.Fatalf("-stores: %s is neither weed nor minio", program)
 	}
-	var log bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &log, &log
-	if err := cmd.Start(); err != nil {
+	client, err := connectStore("127.0.0.1:"+ports[0], storeKey)
+	if err != nil {
 		t.Fatal(err)
+	}
+	var log bytes.Buffer
+	kill := func() {}
+	t.Cleanup(func() {
+		if kill(); t.Failed() {
+			t.Logf("%s ended with:\n%s", program, log.Bytes()[max(0, log.Len()-2000):])
+		}
+	})
+	restart = func() (err error) {
+		kill()
+		again := &exec.Cmd{Path: path, Args: cmd.Args, Dir: dir, Env: cmd.Env, Stdout: &log, Stderr: &log}
+		kill, err = runStore(again, client)
+		return err
+	}
+	if err := restart(); err != nil {
+		t.Fatal(err)
+	}
+	return client, restart
+}
+
+// runStore starts a store, and waits until it takes an object. The caller must call kill even after an error.
+func runStore(cmd *exec.Cmd, client *minio.Client) (kill func(), err error) {
+	if err := cmd.Start(); err != nil {
+		return func() {}, err
 	}
 	ctx, ended := context.WithTimeout(context.Background(), 3*time.Minute)
 	gone := make(chan struct{})
 	go func() { cmd.Wait(); ended(); close(gone) }()
-	t.Cleanup(func() {
+	kill = func() {
 		cmd.Process.Kill()
-		if <-gone; t.Failed() {
-			t.Logf("%s ended with:\n%s", program, log.Bytes()[max(0, log.Len()-2000):])
-		}
-	})
-	client, err := connectStore("127.0.0.1:"+ports[0], storeKey)
-	if err != nil {
-		t.Fatal(err)
+		<-gone
 	}
 	for ; ; time.Sleep(100 * time.Millisecond) {
 		client.MakeBucket(ctx, "ready", minio.MakeBucketOptions{})
 		_, err := client.PutObject(ctx, "ready", "a", strings.NewReader("a"), 1, minio.PutObjectOptions{})
 		if err == nil {
-			return client
+			return kill, nil
 		} else if ctx.Err() != nil {
-			t.Fatalf("%s takes no object: %v", program, err)
+			return kill, fmt.Errorf("%s takes no object: %w", cmd.Path, err)
 		}
 	}
 }
@@ -190,7 +213,7 @@ func (b realBucket) profiles() (file []byte, err error) {
 	return file, nil
 }
 
-func (b realBucket) run(t *testing.T) {
+func (b realBucket) run(t *testing.T, script string, restart func() error) {
 	err := b.MakeBucket(b.ctx, b.name, minio.MakeBucketOptions{ObjectLocking: b.name == "locked"})
 	if b.name == "versioned" {
 		err = cmp.Or(err, b.EnableVersioning(b.ctx, b.name))
@@ -201,7 +224,7 @@ func (b realBucket) run(t *testing.T) {
 		t.Fatal(err)
 	}
 	clitest.RunScripts(t, testscript.Params{
-		Files:     []string{"testdata/stores.txtar"},
+		Files:     []string{"testdata/" + script + ".txtar"},
 		Condition: func(is string) (bool, error) { return is == b.name || is == "limits" && b.limits, nil },
 		Setup: func(e *testscript.Env) error {
 			e.Setenv("BUCKET", fmt.Sprintf("s3://%s/mq?endpoint=%s", b.name, b.EndpointURL()))
@@ -209,7 +232,11 @@ func (b realBucket) run(t *testing.T) {
 			file, err := b.profiles()
 			return cmp.Or(err, os.WriteFile(e.Getenv("AWS_SHARED_CREDENTIALS_FILE"), file, 0o600))
 		},
-		Cmds: clitest.Commands{"damage": b.damage, "oldsecrets": b.oldSecrets, "versions": b.printVersions},
+		Cmds: clitest.Commands{
+			"damage": b.damage, "oldsecrets": b.oldSecrets, "versions": b.printVersions, "plant": b.plant,
+			"countsecrets": b.countSecrets,
+			"restartstore": func(ts *testscript.TestScript, _ bool, _ []string) { ts.Check(restart()) },
+		},
 	})
 }
 
@@ -262,4 +289,27 @@ func (b realBucket) oldSecrets(ts *testscript.TestScript, _ bool, args []string)
 		ts.Check(b.RemoveObject(b.ctx, b.name, key, minio.RemoveObjectOptions{}))
 	}
 	ts.Setenv(args[0], run.String())
+}
+
+// plant COUNT AGE: writes secrets under the names of so many failed runs of that age.
+func (b realBucket) plant(ts *testscript.TestScript, _ bool, args []string) {
+	series, _, _ := strings.Cut(b.versions(ts, "/list/")[0].Key, "/list/")
+	count, notNumber := strconv.Atoi(args[0])
+	age, notDuration := time.ParseDuration(args[1])
+	ts.Check(cmp.Or(notNumber, notDuration))
+	for range count {
+		run := backup.NewID(time.Now().Add(-age))
+		ts.Check(b.put(fmt.Sprintf("%s/secrets/%s/%[2]s", series, run), 100, minio.PutObjectOptions{}))
+	}
+}
+
+// countsecrets: logs how many secrets the store lists. Only a store with the fault lists fewer than were planted.
+func (b realBucket) countSecrets(ts *testscript.TestScript, _ bool, _ []string) {
+	listed := 0
+	for o := range b.ListObjectsIter(b.ctx, b.name, minio.ListObjectsOptions{Prefix: "mq/", Recursive: true}) {
+		if ts.Check(o.Err); strings.Contains(o.Key, "/secrets/") {
+			listed++
+		}
+	}
+	ts.Logf("the store lists %d files with secrets", listed)
 }
