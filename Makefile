@@ -316,7 +316,7 @@ sim-exact: ## check that schedules replay exactly; the first run rebuilds all pa
 sim-planted: ## put known bugs back, one at a time, and report how soon the simulator finds each; FAULT= for one; CPU= for the limit
 	$(GO) run ./test/sim/planted $(if $(CPU),-cpu $(CPU)) $(FAULT)
 
-stores: ## the cycle of backups against SeaweedFS on loopback; needs micromamba, or STORES= with the paths of weed or minio
+stores: ## the cycle of backups against SeaweedFS on loopback; needs micromamba, or STORES= with weed or minio
 	@$(if $(STORES),,$(call conda,$(STORES_ENV),$(STORES_LIST)))
 	$(GO) test -count=1 -vet=off -timeout 30m -v -run '^TestRealStores$$' ./cmd/sealmq/toolstest \
 	  -stores '$(or $(STORES),$(STORES_ENV)/bin/weed)'

@@ -29,8 +29,11 @@ func withHistory(t *testing.T) *site {
 	}
 	s.enter("erased")
 	own, ledger := s.o.Secret[0], s.o.Ledger
-	for s.signWith(own + 1); s.prefix() < prefixOf(s.o.Cluster, SignerOf([32]byte{own})); s.signWith(s.o.Secret[0] + 1) {
+	next := own + 1
+	for SignerOf([32]byte{next}).String() < SignerOf(s.o.Secret).String() { // Its files must come later in a listing.
+		next++
 	}
+	s.signWith(next)
 	s.enter("erased after a restore")
 	s.signWith(own)
 	s.o.Ledger = ledger
@@ -182,7 +185,8 @@ func TestUnlistedSecretsOfAFormerSignerCountUntilTheyAreRemoved(t *testing.T) {
 		t.Errorf("the oldest secrets are said to be from %v", oldest)
 	}
 	_, err := b.find().RemoveFormer(t.Context(), Former{Signer: former, Verified: 1}, b.now.Add(formerSilence), false)
-	if left := b.with(former.String() + "/" + secretsDir); err != nil || len(left) > 0 || !b.oldest().After(formerTime) {
+	left := b.with(former.String() + "/" + secretsDir)
+	if err != nil || len(left) > 0 || !b.oldest().After(formerTime) {
 		t.Errorf("%v, and %q are left", err, left)
 	}
 }
@@ -216,7 +220,8 @@ func TestLongLedgerIsReadInParallel(t *testing.T) {
 		b := must(series.Open(ctx, must(series.Backup(ctx, 0, Head{})), s.keys))
 		began := time.Now()
 		entries := must(b.Ledger(ctx, Head{Ledger: 2000}))
-		if took := time.Since(began); !slices.EqualFunc(entries, s.o.Ledger.Entries, bytes.Equal) || took > 7*time.Second {
+		took := time.Since(began)
+		if !slices.EqualFunc(entries, s.o.Ledger.Entries, bytes.Equal) || took > 7*time.Second {
 			t.Errorf("%d entries took %v of virtual time", len(entries), took)
 		}
 	})

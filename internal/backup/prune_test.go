@@ -59,7 +59,8 @@ func TestPrune(t *testing.T) {
 		t.Errorf("backup 5 has %d bodies, and the secrets of %d", len(c.bodies), c.secretsOf)
 	}
 	// Backups stop, nobody notices, and pruning goes on.
-	if p := must(s.listAll().Prune(t.Context(), Retention{Keep: day}, time.Now().Add(400*day), false)); len(p.Kept) != 2 {
+	p = must(s.listAll().Prune(t.Context(), Retention{Keep: day}, time.Now().Add(400*day), false))
+	if len(p.Kept) != 2 {
 		t.Errorf("%+v", p)
 	}
 	s.whole()
