@@ -10,6 +10,7 @@ import (
 	"github.com/sealmq/sealmq/broker/restore"
 	"github.com/sealmq/sealmq/broker/server"
 	"github.com/sealmq/sealmq/internal/atrest"
+	"github.com/sealmq/sealmq/storage"
 )
 
 // GroupEnd describes the end of a group's log on a stopped node.
@@ -69,6 +70,14 @@ func InspectLedger(ctx context.Context, o Options) (restore.MissedLedger, error)
 		return restore.MissedLedger{}, err
 	}
 	return restore.InspectLedger(ctx, o.restoreOptions())
+}
+
+// InspectBackups compares some groups of a stopped node with the newest backup that has them.
+func InspectBackups(ctx context.Context, o Options, groups storage.GroupSet) (restore.NewerBackup, error) {
+	if err := o.fillAndValidate(); err != nil {
+		return restore.NewerBackup{}, err
+	}
+	return restore.InspectBackups(ctx, o.restoreOptions(), groups)
 }
 
 // Recover reconfigures a stopped node so that it runs without the other nodes after its next [Open]. Use it when the

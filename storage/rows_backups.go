@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"bytes"
 	"errors"
 	"strconv"
 	"strings"
@@ -45,6 +46,33 @@ type Backups struct {
 	ToDo      []string // what the restore that created this cluster could not carry over
 
 	Replay LedgerReplay // zero below feature level 6
+
+	// The rest is zero below feature level 7: see [Backups.HasFindings].
+
+	Drill      BackupDrill
+	Comparison BackupComparison
+	Newer      NewerBackup
+}
+
+// BackupDrill is the newest restore drill that an operator has reported.
+type BackupDrill struct {
+	AtMillis int64  // 0 if there is none
+	Backup   uint64 // 0 if a failed drill was to read the newest backup
+	Failed   bool
+}
+
+// BackupComparison says whether a recovered cluster has yet to look for a [NewerBackup].
+type BackupComparison struct {
+	Due     bool
+	From    uint64 // the number of the oldest backup to compare
+	Failure string // of the last attempt
+}
+
+// NewerBackup is a backup with entries that some groups have lost in a recovery. It is zero if none is known.
+type NewerBackup struct {
+	Number uint64
+	Run    [16]byte // begins with the backup's time
+	Groups GroupSet
 }
 
 // LedgerReplay says whether a recovered cluster has yet to apply the ledger at the destination.
@@ -77,6 +105,14 @@ const exactBackups = 4
 
 // replayBackups is the version of a row with a due [LedgerReplay].
 const replayBackups = 5
+
+// findingsBackups is the version of a row with the fields of feature level 7.
+const findingsBackups = 6
+
+// HasFindings reports whether the row uses fields that require feature level 7.
+func (b *Backups) HasFindings() bool {
+	return b.Drill != BackupDrill{} || b.Comparison != BackupComparison{} || b.Newer != NewerBackup{}
+}
 
 // HasExactness reports whether the row uses the field that requires feature level 6.
 func (b *Backups) HasExactness() bool { return b.Newest.Exactness != exactness.Level }
@@ -145,7 +181,9 @@ func (b *Backup) Read(r *codec.Reader) {
 // Append appends the encoded row to dst. Commands use the same encoding.
 func (b *Backups) Append(dst []byte) []byte {
 	version := byte(rowVersion)
-	if b.Replay.Due {
+	if b.HasFindings() {
+		version = findingsBackups
+	} else if b.Replay.Due {
 		version = replayBackups
 	} else if b.HasExactness() {
 		version = exactBackups
@@ -180,13 +218,41 @@ func (b *Backups) Append(dst []byte) []byte {
 	if version == exactBackups {
 		return dst
 	}
-	return codec.AppendBytes(dst, []byte(b.Replay.Failure))
+	dst = codec.AppendBytes(dst, []byte(b.Replay.Failure))
+	if version == replayBackups {
+		return dst
+	}
+	return b.appendFindings(dst)
+}
+
+// The flags of a row of version findingsBackups.
+const replayDue, drillFailed, comparisonDue = 1, 2, 4
+
+func (b *Backups) appendFindings(dst []byte) []byte {
+	var flags byte
+	for i, isSet := range []bool{b.Replay.Due, b.Drill.Failed, b.Comparison.Due} {
+		if isSet {
+			flags |= 1 << i
+		}
+	}
+	dst = appendInts(append(dst, flags), b.Drill.AtMillis, int64(b.Drill.Backup), int64(b.Comparison.From))
+	dst = codec.AppendUvarint(codec.AppendBytes(dst, []byte(b.Comparison.Failure)), b.Newer.Number)
+	return codec.AppendU64(append(dst, b.Newer.Run[:]...), uint64(b.Newer.Groups))
+}
+
+func (b *Backups) readFindings(r *codec.Reader) {
+	flags := r.Length(replayDue | drillFailed | comparisonDue)
+	b.Replay.Due = flags&replayDue != 0
+	b.Drill = BackupDrill{int64(r.Uvarint()), r.Uvarint(), flags&drillFailed != 0}
+	b.Comparison = BackupComparison{flags&comparisonDue != 0, r.Uvarint(), string(r.Bytes(r.Len()))}
+	b.Newer = NewerBackup{r.Uvarint(), r.Array16(), GroupSet(r.U64())}
 }
 
 // Decode reads what Append wrote.
 func (b *Backups) Decode(row []byte) error {
 	r := codec.NewReader(row)
-	version := readVersion(&r, rowVersion, extendedBackups, partialBackups, exactBackups, replayBackups)
+	version := readVersion(&r, rowVersion, extendedBackups, partialBackups, exactBackups, replayBackups,
+		findingsBackups)
 	*b = Backups{Version: r.Uvarint(), Destination: string(r.Bytes(len(row))), Recipients: readTexts(&r)}
 	b.Secret = r.Array32()
 	readInts(&r, &b.EveryMillis, &b.RateBytes, &b.FreshMillis, &b.AskedMillis, &b.AskedRateBytes, &b.StartedMillis,
@@ -209,11 +275,14 @@ func (b *Backups) Decode(row []byte) error {
 	if version >= exactBackups {
 		b.Newest.Exactness = exactness.Code(r.U8())
 	}
-	if version == replayBackups {
+	if version >= replayBackups {
 		b.Replay = LedgerReplay{Due: true, Failure: string(r.Bytes(len(row)))}
 	}
+	if version == findingsBackups {
+		b.readFindings(&r)
+	}
 	if version == extendedBackups && !b.Extended() || version == partialBackups && b.Run.Lost == 0 ||
-		version == exactBackups && !b.HasExactness() {
+		version == exactBackups && !b.HasExactness() || version == findingsBackups && !b.HasFindings() {
 		r.Fail(errValue)
 	}
 	return wrapDamaged("backups", r.Done())
@@ -281,6 +350,20 @@ func (b *Batch) PutPoint(point, before [16]byte) {
 func (r Reader) HasPoint(point [16]byte) (bool, error) {
 	err := getRow(r.state, r.key(nil, tablePoint).bytes(point[:]), func([]byte) error { return nil })
 	return err == nil, ignoreNotFound(err)
+}
+
+// LacksPoint reports whether the group has never come to a backup point. If it has only later points, it has forgotten
+// that one.
+func (r Reader) LacksPoint(point [16]byte) (lacks bool, err error) {
+	if has, err := r.HasPoint(point); has || err != nil {
+		return false, err
+	}
+	lacks, key := true, r.key(nil, tablePoint).bytes(point[:])
+	err = r.scan(r.key(nil, tablePoint), r.key(nil, tablePoint+1), func(oldest, _ []byte) error {
+		lacks = bytes.Compare(oldest, key) < 0
+		return ErrStop
+	})
+	return lacks, err
 }
 
 // Restored records the effects of restores on a group.

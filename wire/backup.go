@@ -88,8 +88,9 @@ const (
 	createDamage = 1 // of BackupCreate
 	createLost   = 2
 
-	verifiedKit  = 1 // of BackupVerified; critical
-	verifiedDone = 2 // critical
+	verifiedKit   = 1 // of BackupVerified; critical
+	verifiedDone  = 2 // critical
+	verifiedNewer = 3 // critical
 
 	statusCurrent = 1 // of BackupStatus
 
@@ -101,6 +102,8 @@ const (
 	backupsInexact = 6
 	backupsRetry   = 7
 	backupsReplay  = 8
+	backupsDrill   = 9
+	backupsNewer   = 10
 )
 
 // These limits keep each backup option within [OptionBytes].
@@ -205,6 +208,57 @@ func failureIn(o Options, number uint8) (failure string) {
 	}
 	return failure
 }
+
+// BackupDrill is the newest restore drill that an operator has reported.
+type BackupDrill struct {
+	AtMillis int64
+	Backup   uint64 // 0 if a failed drill was to read the newest backup
+	Failed   bool
+}
+
+// SetDrill adds the newest restore drill.
+func (m *BackupStatusReply) SetDrill(d BackupDrill) {
+	value := codec.AppendU64(codec.AppendU64(nil, uint64(d.AtMillis)), d.Backup)
+	m.Options = m.Options.Set(backupsDrill, appendSwitch(value, d.Failed))
+}
+
+// Drill returns the drill that [BackupStatusReply.SetDrill] added. ok is false if there is none.
+func (m *BackupStatusReply) Drill() (d BackupDrill, ok bool) {
+	ok = readOption(m.Options, backupsDrill, func(r *codec.Reader) {
+		d = BackupDrill{int64(r.U64()), r.U64(), readSwitch(r)}
+	})
+	return d, ok
+}
+
+// NewerBackup describes a backup with entries that some groups have lost in a recovery.
+type NewerBackup struct {
+	Number           uint64 // 0 if none is known
+	TimeMillis       int64  // its recovery point
+	SecretsEndMillis int64  // when its mailbox secrets expire
+	Groups           uint64 // bit N stands for group N
+	Failure          string // why not all groups have been compared with the backups yet
+}
+
+// SetNewer adds a backup that is newer than a recovered group, or the reason why there may be one.
+func (m *BackupStatusReply) SetNewer(n NewerBackup) {
+	value := codec.AppendU64(codec.AppendU64(nil, n.Number), uint64(n.TimeMillis))
+	value = codec.AppendU64(codec.AppendU64(value, uint64(n.SecretsEndMillis)), n.Groups)
+	m.Options = m.Options.Set(backupsNewer, appendString(value, n.Failure))
+}
+
+// Newer returns the backup that [BackupStatusReply.SetNewer] added. ok is false if there is none.
+func (m *BackupStatusReply) Newer() (n NewerBackup, ok bool) {
+	ok = readOption(m.Options, backupsNewer, func(r *codec.Reader) {
+		n = NewerBackup{r.U64(), int64(r.U64()), int64(r.U64()), r.U64(), readText(r, "failure")}
+	})
+	return n, ok
+}
+
+// DismissNewer makes the request end the report of [BackupStatusReply.SetNewer].
+func (m *BackupVerified) DismissNewer() { m.Options = m.Options.Set(verifiedNewer|OptionCritical, nil) }
+
+// DismissesNewer reports whether the request has the option that [BackupVerified.DismissNewer] adds.
+func (m *BackupVerified) DismissesNewer() bool { return m.Options.has(verifiedNewer) }
 
 // BackupKit identifies the recovery kit that an operator created most recently.
 type BackupKit struct {

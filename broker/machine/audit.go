@@ -77,8 +77,8 @@ func (c *Audit) ReadFields(r *codec.Reader) {
 
 func (c *Audit) decode(r *codec.Reader, _ *names) { c.ReadFields(r) }
 
-// applyAudit passes an act to the audit log, which may refuse it. It also requests a replay of the ledger after a
-// recovery of the control group, and enters an accepted cmd.Recording in the ledger.
+// applyAudit passes an act to the audit log, which may refuse it. It also requests the checks of the backup
+// destination that follow a recovery, and enters an accepted cmd.Recording in the ledger.
 func (c *Control) applyAudit(cmd *Audit, o *Outcome) {
 	if cmd.Recording != nil && c.level < LevelRestore {
 		o.Code = CodeMalformed // as on a replica that does not know the flag
@@ -87,6 +87,9 @@ func (c *Control) applyAudit(cmd *Audit, o *Outcome) {
 	c.audit.applyAudit(cmd, o)
 	if cmd.Act.Kind == audit.Recover && cmd.Act.Subject != "" { // Only a recovery of this group names a node.
 		c.requestReplay()
+	}
+	if cmd.Act.Kind == audit.Recover {
+		c.requestComparison()
 	}
 	if cmd.Recording != nil && o.Code == CodeOK && cmd.Act.Kind != audit.Failed {
 		c.appendToLedger(storage.LedgerEntry{

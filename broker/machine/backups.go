@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"cmp"
 	"encoding/binary"
 	"io"
 	"slices"
@@ -47,7 +48,8 @@ func (c *BackupsPut) decode(r *codec.Reader, _ *names) {
 // is not the next version, or that has fields above the group's feature level.
 func (c *Control) putBackups(cmd *BackupsPut, o *Outcome) {
 	if cmd.Row.Extended() && c.level < LevelBackupNotes || cmd.Row.Run.Lost != 0 && c.level < LevelRestore ||
-		cmd.Row.HasExactness() && c.level < LevelExactBackups || cmd.Row.Replay.Due && c.level < LevelLedgerReplay {
+		cmd.Row.HasExactness() && c.level < LevelExactBackups || cmd.Row.Replay.Due && c.level < LevelLedgerReplay ||
+		cmd.Row.HasFindings() && c.level < LevelBackupFindings {
 		o.Code = codeOf(errRange) // as on a replica that cannot read the row
 		return
 	}
@@ -73,6 +75,25 @@ func (c *Control) requestReplay() {
 	c.batch.PutBackups(&c.backups)
 }
 
+// requestComparison notes after the recovery of any group that a backup may have entries which that group has lost. It
+// also restarts a running backup, whose point would otherwise stand for two different logs.
+func (c *Control) requestComparison() {
+	row := &c.backups
+	if c.level < LevelBackupFindings || row.Destination == "" {
+		return
+	}
+	if !row.Comparison.Due { // The recovered group may have been in time for the newest backup.
+		row.Comparison = storage.BackupComparison{Due: true, From: max(row.Newest.Number, 1) - 1}
+	}
+	if row.Run.Node != "" && row.Run.Lost == 0 {
+		row.AskedMillis = max(row.AskedMillis, row.StartedMillis+1)
+		row.AskedRateBytes = cmp.Or(row.AskedRateBytes, row.Run.RateBytes)
+		row.Run = storage.BackupRun{}
+	}
+	row.Version++
+	c.batch.PutBackups(row)
+}
+
 // Point marks the entry at which a backup captures a group's rows. It also acts as a [Checksum]. A second command with
 // the same ID has no effect.
 type Point struct {
@@ -90,6 +111,18 @@ func (c *Point) Append(dst []byte) []byte {
 }
 
 func (c *Point) decode(r *codec.Reader, _ *names) { c.ID = r.Array16() }
+
+// EntryHasPoint reports whether an entry has a command that records a point.
+func EntryHasPoint(data []byte, point [16]byte) bool {
+	_, commands, count, err := readEntry(data)
+	for ; err == nil && count > 0; count-- {
+		r := codec.NewReader(commands.Bytes(len(data)))
+		if kind, _ := readHead(&r); (kind == KindPoint || kind == KindPointAfter) && r.Array16() == point {
+			return true
+		}
+	}
+	return false
+}
 
 // OnPoint is [base.OnChecksum] for entries with a [Point].
 func (b *base) OnPoint(fn func(id [16]byte, rows storage.Reader, done io.Closer)) { b.onPoint = fn }

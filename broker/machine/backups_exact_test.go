@@ -51,5 +51,41 @@ func TestPointsBeforeTheNewestBackupAreForgotten(t *testing.T) {
 		if has, err := h.c.reader.HasPoint(p.ID); err != nil || has != (i > 0) {
 			t.Errorf("point %d: %v, %v", i, has, err)
 		}
+		if lacks, err := h.c.reader.LacksPoint(p.ID); err != nil || lacks {
+			t.Errorf("the group lacks point %d, to which it has come: %v", i, err)
+		}
+		p.ID[15]++
+		if lacks, err := h.c.reader.LacksPoint(p.ID); err != nil || lacks != (i > 0) {
+			t.Errorf("a point just after point %d: %v, %v", i, lacks, err)
+		}
+	}
+}
+
+func TestComparisonAfterARecoveryNeedsItsLevel(t *testing.T) {
+	h := newControlHistory(t)
+	h.apply(&Raise{LevelBackupFindings - 1})
+	running := storage.BackupRun{Point: [16]byte{1}, Node: "n1", RateBytes: 9}
+	row := storage.Backups{
+		Version: 1, Destination: "/b", Newest: storage.Backup{Number: 5}, Run: running, StartedMillis: 7,
+	}
+	h.apply(&BackupsPut{Row: row})
+	row.Version++
+	row.Drill = storage.BackupDrill{AtMillis: 1, Backup: 2, Failed: true}
+	h.apply(&BackupsPut{Row: row})
+	h.apply(&Audit{Act: audit.Act{Kind: audit.Recover}})
+	if got := h.c.Backups(); got.HasFindings() || got.Run != running {
+		t.Errorf("below the level: %+v", got)
+	}
+	h.apply(&Raise{LevelBackupFindings})
+	row.Newer = storage.NewerBackup{Number: 3, Run: [16]byte{4}, Groups: 6}
+	h.apply(&BackupsPut{Row: row})
+	h.apply(&Audit{Act: audit.Act{Kind: audit.Recover}})
+	got, err := h.c.reader.Backups()
+	if err != nil || got.Comparison != (storage.BackupComparison{Due: true, From: 4}) || got.Replay.Due ||
+		got.Drill != row.Drill || got.Newer != row.Newer {
+		t.Errorf("the row is %+v: %v", got, err)
+	}
+	if got.Run.Node != "" || got.AskedMillis <= got.StartedMillis || got.AskedRateBytes != running.RateBytes {
+		t.Errorf("the running backup is not restarted: %+v", got)
 	}
 }

@@ -62,6 +62,15 @@ func (n *Node) handleCut(from string, call *peerrpc.BackupCut) error {
 	return n.backups.HandleCut(from, call)
 }
 
+// handleLacksPoint passes a question about a backup point to the backup service. It refuses until the groups have
+// started.
+func (n *Node) handleLacksPoint(from string, call *peerrpc.LacksPoint) error {
+	if n.joined.Load() == nil || int(call.Group) > n.o.Groups {
+		return peerrpc.ErrRefused
+	}
+	return n.backups.HandleLacksPoint(from, call)
+}
+
 // backupNode implements [backups.Node].
 type backupNode struct{ *Node }
 
@@ -101,11 +110,11 @@ func (g backupReplica) CommitPoint(ctx context.Context, point [16]byte) error {
 // pointCommand returns the command that records a backup's point in the group. It names the time of the newest backup,
 // so that the group can forget older points. If the control group lags on this node, the group only keeps more of them.
 func (g *Group) pointCommand(point [16]byte) appender {
-	if g.rules.Level() < machine.LevelFewPoints {
+	row := g.node.control.Backups()
+	if g.rules.Level() < machine.LevelFewPoints || row.Comparison.Due { // That comparison needs the older points.
 		return &machine.Point{ID: point}
 	}
-	newest := g.node.control.Backups().Newest
-	return &machine.PointAfter{Point: machine.Point{ID: point}, BackupMillis: newest.TimeMillis}
+	return &machine.PointAfter{Point: machine.Point{ID: point}, BackupMillis: row.Newest.TimeMillis}
 }
 
 func (g backupReplica) PauseCommands(limit time.Duration) (backups.Pause, error) {

@@ -25,6 +25,7 @@ func (n *Node) peerHandlers() peerrpc.Table[string] {
 		peerrpc.Handle(n.handleSetup),
 		peerrpc.Handle(n.handleCut),
 		peerrpc.Handle(n.handleFollowLedger),
+		peerrpc.Handle(n.handleLacksPoint),
 
 		peerrpc.Handle(n.checksums.handleDigest),
 		peerrpc.Handle(n.bodies.HandleEntryParts),

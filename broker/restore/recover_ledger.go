@@ -14,8 +14,10 @@ import (
 	"github.com/sealmq/sealmq/storage"
 )
 
-// ledgerPreviewTimeout limits how long a recovery waits for the destination.
-const ledgerPreviewTimeout = 10 * time.Second
+// previewTimeout limits how long a recovery waits for the destination.
+const previewTimeout = 10 * time.Second
+
+var errNoResponse = errors.New("the destination does not respond")
 
 // MissedLedger describes what a stopped node lacks of the ledger at the backup destination.
 type MissedLedger struct {
@@ -32,7 +34,7 @@ func InspectLedger(ctx context.Context, o Options) (missed MissedLedger, err err
 		return missed, err
 	}
 	defer d.Close()
-	ctx, cancel := context.WithTimeoutCause(ctx, ledgerPreviewTimeout, errors.New("the destination does not respond"))
+	ctx, cancel := context.WithTimeoutCause(ctx, previewTimeout, errNoResponse)
 	defer cancel()
 	_, err = storage.InspectRows(d.StoreOptions(nil), 1, func(rows storage.Reader) error {
 		if row, err := rows.Backups(); err != nil || row.Destination == "" {

@@ -3,6 +3,7 @@ package server
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"sort"
 
 	"github.com/sealmq/sealmq/broker/machine"
@@ -76,7 +77,8 @@ func handleAuditNote(r *request, m *wire.AuditNote) (wire.Message, error) {
 		return nil, err
 	}
 	act := r.newAuditEvent(audit.Report, "", "sha256=%x", m.Report)
-	switch isDrill := m.Drill != 0 || m.Failed(); {
+	isDrill := m.Drill != 0 || m.Failed()
+	switch {
 	case !r.hasRole(), isDrill && !r.isOperator():
 		return nil, notOperator("only an operator can record a drill, and only an operator or a viewer a report")
 	case isDrill == (m.Report != [32]byte{}):
@@ -89,7 +91,14 @@ func handleAuditNote(r *request, m *wire.AuditNote) (wire.Message, error) {
 		act = r.newAuditEvent(audit.BackupDrill, "", "backup=%d", m.Drill)
 	}
 	return r.respondInBackground(func() (wire.Message, error) {
-		return &wire.Done{}, r.runAudited(act, func() error { return nil })
+		return &wire.Done{}, r.runAudited(act, func() error {
+			if !isDrill {
+				return nil
+			}
+			ctx, cancel := context.WithTimeout(context.Background(), backupTimeout)
+			defer cancel()
+			return r.server.o.Backups.NoteDrill(ctx, m.Drill, m.Failed())
+		})
 	})
 }
 

@@ -28,6 +28,8 @@ type Backups interface {
 	Verified(ctx context.Context, number uint64, timeMillis int64) error
 	Damaged(ctx context.Context, found storage.BackupDamage) error
 	NoteKit(ctx context.Context, madeMillis int64, digest [32]byte) error
+	NoteDrill(ctx context.Context, number uint64, failed bool) error
+	DismissNewer(ctx context.Context) error
 	NoteDone(ctx context.Context, texts []string) error
 	Open(ctx context.Context, principal string) error
 }
@@ -133,7 +135,7 @@ func handleBackupCancel(r *request, _ *wire.BackupCancel) (wire.Message, error) 
 }
 
 // handleBackupVerified records that a backup was verified, or that an operator has created a recovery kit or completed
-// tasks that a restore left open.
+// tasks that a restore or a recovery left open.
 func handleBackupVerified(r *request, m *wire.BackupVerified) (wire.Message, error) {
 	if m.Number != 0 || len(m.Options) == 0 {
 		return recordVerification(r, func(ctx context.Context, b Backups) ([]string, error) {
@@ -152,6 +154,10 @@ func handleBackupVerified(r *request, m *wire.BackupVerified) (wire.Message, err
 		if texts, ok := m.Done(); ok {
 			act := r.newRoutineEvent(audit.BackupTask, "done=%d", len(texts))
 			return nil, r.runAudited(act, func() error { return b.NoteDone(ctx, texts) })
+		}
+		if m.DismissesNewer() {
+			act := r.newAuditEvent(audit.BackupTask, "", "dismissed_backup=%d", b.Status().Newer.Number)
+			return nil, r.runAudited(act, func() error { return b.DismissNewer(ctx) })
 		}
 		return nil, refusal(wire.CodeBadRequest, "the request specifies no backup, recovery kit or completed task")
 	})
@@ -292,12 +298,31 @@ func addBackupOptions(r *request, reply *wire.BackupStatusReply, s *node.BackupS
 	if s.Replay.Due {
 		reply.SetLedgerUnapplied(cmp.Or(redactFailure(r, s.Replay.Failure), "the first attempt is under way"))
 	}
+	if s.Drill.AtMillis != 0 {
+		reply.SetDrill(wire.BackupDrill(s.Drill))
+	}
+	if s.Newer.Number != 0 || s.Comparison.Failure != "" {
+		reply.SetNewer(describeNewerBackup(r, s))
+	}
 	if s.KitMillis != 0 {
 		reply.SetKit(wire.BackupKit{MadeMillis: s.KitMillis, Digest: s.KitDigest})
 	}
 	if len(s.ToDo) > 0 {
 		reply.SetToDo(s.ToDo)
 	}
+}
+
+// describeNewerBackup returns what a recovered cluster knows of a backup that has more than it does.
+func describeNewerBackup(r *request, s *node.BackupStatus) wire.NewerBackup {
+	newer := wire.NewerBackup{
+		Number: s.Newer.Number, Groups: uint64(s.Newer.Groups), Failure: redactFailure(r, s.Comparison.Failure),
+	}
+	if newer.Number != 0 {
+		made := backup.ID(s.Newer.Run).Time()
+		newer.TimeMillis = made.UnixMilli()
+		newer.SecretsEndMillis = made.Add(backup.SecretsLife).UnixMilli()
+	}
+	return newer
 }
 
 // redactFailure returns an error of the destination as the caller may see it.

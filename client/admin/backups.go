@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"encoding/hex"
+	"math/bits"
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
@@ -37,7 +38,11 @@ type Backups struct {
 	// OldestSecrets is the start time of the oldest run whose secrets may still be at the destination, as of the last
 	// backup. It is zero if there is no such run, or if the responding node runs version 0.2.0.
 	OldestSecrets time.Time
-	Kit           BackupKit // the newest recovery kit that was reported with [Client.NoteKit]
+	Kit           BackupKit   // the newest recovery kit that was reported with [Client.NoteKit]
+	Drill         BackupDrill // the newest drill that was reported at feature level 7
+	// Newer is a backup with entries that "sealmq recover" has lost. It needs feature level 7, and remains until the
+	// backup is pruned or [Client.DismissNewerBackup] is called.
+	Newer NewerBackup
 
 	// LedgerEntries counts the erasures, blocks and removed grants that a restore must not undo. LedgerShipped counts
 	// how many of them have been written to the destination.
@@ -103,6 +108,30 @@ type BackupKit struct {
 	Digest [32]byte // digest of the data whose change makes the kit outdated; opaque to the cluster
 }
 
+// BackupDrill is the result of a restore drill. Time is zero if there is none.
+type BackupDrill struct {
+	Time   time.Time
+	Backup uint64 // 0 if a failed drill was to read the newest backup
+	Failed bool
+}
+
+// NewerBackup is a backup that is newer than some recovered groups. Number is 0 if none is known.
+type NewerBackup struct {
+	Number        uint64
+	Time          time.Time // its recovery point
+	SecretsExpire time.Time
+	Groups        []int
+	Failure       string // why not all groups have been compared with the backups yet; usually empty
+}
+
+func newerBackupOf(n wire.NewerBackup) NewerBackup {
+	newer := NewerBackup{n.Number, transport.TimeOf(n.TimeMillis), transport.TimeOf(n.SecretsEndMillis), nil, n.Failure}
+	for rest := n.Groups; rest != 0; rest &= rest - 1 {
+		newer.Groups = append(newer.Groups, bits.TrailingZeros64(rest))
+	}
+	return newer
+}
+
 func backupsOf(r *wire.BackupStatusReply) *Backups {
 	b := &Backups{
 		Destination: r.Destination, Recipients: r.Fingerprints, Notes: r.Notes, Failure: r.Failure,
@@ -134,6 +163,12 @@ func backupsOf(r *wire.BackupStatusReply) *Backups {
 	}
 	if kit, ok := r.Kit(); ok {
 		b.Kit = BackupKit{transport.TimeOf(kit.MadeMillis), kit.Digest}
+	}
+	if d, ok := r.Drill(); ok {
+		b.Drill = BackupDrill{transport.TimeOf(d.AtMillis), d.Backup, d.Failed}
+	}
+	if newer, ok := r.Newer(); ok {
+		b.Newer = newerBackupOf(newer)
 	}
 	if texts, ok := r.ToDo(); ok {
 		b.ToDo = texts
@@ -296,6 +331,13 @@ func (c *Client) NoteKit(ctx context.Context, kit BackupKit) (*Backups, error) {
 func (c *Client) NoteDone(ctx context.Context, texts ...string) (*Backups, error) {
 	var m wire.BackupVerified
 	m.SetDone(texts)
+	return c.sendBackupRequest(ctx, &m)
+}
+
+// DismissNewerBackup clears [Backups.Newer]. The backup itself stays.
+func (c *Client) DismissNewerBackup(ctx context.Context) (*Backups, error) {
+	var m wire.BackupVerified
+	m.DismissNewer()
 	return c.sendBackupRequest(ctx, &m)
 }
 

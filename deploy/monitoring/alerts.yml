@@ -535,6 +535,14 @@ groups:
           summary: "The backups may contain secrets older than 8 days, so erasures do not take effect in time"
           command: sealmq backup prune --dry-run
 
+      - alert: SealMQBackupDrillFailed
+        expr: max by (job) (sealmq_backup_drill_failed) > 0
+        for: 0m
+        labels: {severity: warning}
+        annotations:
+          summary: "The newest restore drill has failed"
+          command: sealmq backup status
+
       - alert: SealMQLedgerUnapplied
         expr: max by (job) (sealmq_backup_ledger_unapplied) > 0
         for: 1m

@@ -777,6 +777,21 @@ tests:
               summary: "A recovery may have undone an erasure or a block"
               command: sealmq backup status
 
+  - name: A restore drill fails, and the next one passes
+    interval: 1m
+    input_series:
+      - {series: 'sealmq_backup_drill_failed{job="sealmq", node="n1"}', values: '0 1 0'}
+    alert_rule_test:
+      - {alertname: SealMQBackupDrillFailed, eval_time: 0m}
+      - alertname: SealMQBackupDrillFailed
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: sealmq}
+            exp_annotations:
+              summary: "The newest restore drill has failed"
+              command: sealmq backup status
+      - {alertname: SealMQBackupDrillFailed, eval_time: 2m}
+
   - name: Backups stay inexact, beside a cluster that recovers and one without backups
     interval: 5m
     input_series:

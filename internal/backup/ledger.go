@@ -224,6 +224,37 @@ func (s *Series) readLedger(ctx context.Context, known, least uint64) (sealed []
 	return sealed, last, faults
 }
 
+// readLedgerFor returns the sealed entries of the series, and the faults that stop a restore of l. That backup may be
+// one of another series of the cluster.
+func (s *Series) readLedgerFor(ctx context.Context, l *List, least uint64) (sealed [][]byte, faults []error, _ error) {
+	newest, err := s.newest(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	sealed, _, faults = s.readLedger(ctx, l.Ledger, max(least, newest.Ledger))
+	if len(faults) > 0 && !spoilt(faults[0]) {
+		return nil, nil, faults[0]
+	}
+	return sealed, faults, nil
+}
+
+// OtherLedger is a ledger of another signer of the cluster that stops a restore.
+type OtherLedger struct {
+	Signer Signer
+	Err    error // the first that a restore would meet
+}
+
+// checkOtherLedgers reads the ledgers of the cluster's other signers as a restore of l does.
+func (s *Series) checkOtherLedgers(ctx context.Context, l *List) (stopping []OtherLedger) {
+	for _, other := range s.others {
+		_, faults, err := other.readLedgerFor(ctx, l, 0)
+		if err = cmp.Or(append(faults, err)...); err != nil {
+			stopping = append(stopping, OtherLedger{other.Signer, err})
+		}
+	}
+	return stopping
+}
+
 // Ledger returns the ledger entries at the destination, including those that the cluster wrote before and after
 // restores. If entries that the backup's own rows do not contain may be missing, it returns the rest with [ErrLedger].
 func (b *Opened) Ledger(ctx context.Context, expect Head) (entries [][]byte, err error) {
@@ -233,17 +264,13 @@ func (b *Opened) Ledger(ctx context.Context, expect Head) (entries [][]byte, err
 	}
 	var all []error
 	for _, s := range append([]*Series{b.Series}, b.Series.others...) {
-		newest, err := s.newest(ctx)
+		var least uint64
+		if s == b.Series {
+			least = expect.Ledger
+		}
+		sealed, faults, err := s.readLedgerFor(ctx, b.List, least)
 		if err != nil {
 			return nil, err
-		}
-		least := newest.Ledger
-		if s == b.Series {
-			least = max(least, expect.Ledger)
-		}
-		sealed, _, faults := s.readLedger(ctx, b.List.Ledger, least)
-		if len(faults) > 0 && !spoilt(faults[0]) {
-			return nil, faults[0]
 		}
 		all = append(all, faults...)
 		for _, one := range sealed {

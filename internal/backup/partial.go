@@ -29,12 +29,13 @@ func (l *List) OlderGroups() (all []OlderGroup) {
 	return all
 }
 
-func (l *List) isOlder(group uint16) bool { return group != 0 && l.of(KindSummary, group) != nil }
+// IsOlder reports whether the backup has a group from an earlier backup.
+func (l *List) IsOlder(group uint16) bool { return group != 0 && l.of(KindSummary, group) != nil }
 
 // objectsOfGroup returns all objects that a restore of one mail group needs, marked as in a partial backup.
 func (l *List) objectsOfGroup(group uint16) []Object {
 	var mark uint16
-	if l.isOlder(group) {
+	if l.IsOlder(group) {
 		mark = group
 	}
 	all := slices.Concat(l.of(KindRows, group), l.of(KindBodies, group),

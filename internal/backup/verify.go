@@ -30,6 +30,8 @@ type Verified struct {
 	// Extra lists the files in the signer's directory that SealMQ would not have written. Restores ignore them. Only
 	// with all does it cover the directories of the objects.
 	Extra []string
+	// OtherLedgers are no faults of this series, because no backup repairs them and anybody can make up a signer.
+	OtherLedgers []OtherLedger
 
 	needed   map[string]bool // by name
 	finished map[ID]bool     // by run
@@ -150,7 +152,7 @@ func (s *Series) survey(ctx context.Context, l *List, lists []string, read map[s
 	return v, unread, nil
 }
 
-// verifyRest adds the ledger, and the files that nothing needs.
+// verifyRest adds the ledgers, and the files that nothing needs.
 func (s *Series) verifyRest(ctx context.Context, v *Verified, expect Head) error {
 	// An entry may have come between the listing of the ledger and that of a backup which counts it.
 	if err := s.listWholeDir(ctx, ledgerDir); err != nil {
@@ -176,7 +178,8 @@ func (s *Series) verifyRest(ctx context.Context, v *Verified, expect Head) error
 		v.Extra = append(v.Extra, s.prefix+name)
 	}
 	slices.Sort(v.Extra)
-	return nil
+	v.OtherLedgers = s.checkOtherLedgers(ctx, v.List)
+	return context.Cause(ctx)
 }
 
 // note takes in a fault, and returns any other error.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/backup/exactness"
 	"github.com/sealmq/sealmq/internal/backup/position"
 	"github.com/sealmq/sealmq/internal/human"
@@ -85,32 +86,35 @@ func (d BackupMade) Render(p *Page) {
 
 // BackupStatus is the configuration and health of a cluster's backups.
 type BackupStatus struct {
-	Kind        string         `json:"kind"`
-	Destination string         `json:"destination"`
-	Signer      string         `json:"signer"` // empty if backups are not set up
-	Head        string         `json:"head"`
-	Recipients  []string       `json:"recipients"`
-	Notes       []string       `json:"notes,omitempty"`
-	EveryS      int64          `json:"every_s"`
-	Rate        int64          `json:"rate_bytes"`
-	Next        Time           `json:"next"`
-	Run         *BackupRun     `json:"run"`
-	Failure     string         `json:"failure"`
-	Retrying    string         `json:"retrying,omitempty"`
-	Month       *BackupMonth   `json:"month,omitempty"` // only from "backup schedule"
-	Newest      *BackupSummary `json:"newest"`
-	Inexact     string         `json:"inexact,omitempty"` // the reason; absent if the newest backup is exact
-	Verified    *BackupAge     `json:"verified"`
-	Unshipped   uint64         `json:"ledger_unshipped"`
-	Restored    Time           `json:"restored"`
-	Closed      bool           `json:"closed"`
-	Copies      int            `json:"copies,omitempty"` // while it is closed
-	OK          bool           `json:"ok"`
-	Troubles    []string       `json:"troubles"` // the ids of doctor's findings; empty if OK
-	Damage      *BackupDamage  `json:"damage"`
-	Nodes       []BackupNode   `json:"nodes"`
-	members     int
-	findings    []doctor.Finding
+	Kind               string           `json:"kind"`
+	Destination        string           `json:"destination"`
+	Signer             string           `json:"signer"` // empty if backups are not set up
+	Head               string           `json:"head"`
+	Recipients         []string         `json:"recipients"`
+	Notes              []string         `json:"notes,omitempty"`
+	EveryS             int64            `json:"every_s"`
+	Rate               int64            `json:"rate_bytes"`
+	Next               Time             `json:"next"`
+	Run                *BackupRun       `json:"run"`
+	Failure            string           `json:"failure"`
+	Retrying           string           `json:"retrying,omitempty"`
+	Month              *BackupMonth     `json:"month,omitempty"` // only from "backup schedule"
+	Newest             *BackupSummary   `json:"newest"`
+	Inexact            string           `json:"inexact,omitempty"` // the reason; absent if the newest backup is exact
+	Verified           *BackupAge       `json:"verified"`
+	Unshipped          uint64           `json:"ledger_unshipped"`
+	Restored           Time             `json:"restored"`
+	Closed             bool             `json:"closed"`
+	Copies             int              `json:"copies,omitempty"` // while it is closed
+	OK                 bool             `json:"ok"`
+	Troubles           []string         `json:"troubles"` // the ids of doctor's findings; empty if OK
+	Damage             *BackupDamage    `json:"damage"`
+	Nodes              []BackupNode     `json:"nodes"`
+	Drill              *BackupDrillNote `json:"drill,omitempty"` // the newest
+	Newer              *NewerBackup     `json:"newer_backup,omitempty"`
+	Warnings           []string         `json:"warnings,omitempty"` // the ids of further findings, which do not change OK
+	members            int
+	findings, warnings []doctor.Finding
 }
 
 // BackupStatusOf describes a cluster's backups at the time now.
@@ -121,7 +125,13 @@ func BackupStatusOf(b *client.Backups, now time.Time) *BackupStatus {
 		Rate: b.Schedule.Rate, Next: Time(b.Next), Failure: b.Failure, Newest: BackupSummaryOf(b.Newest, now),
 		Unshipped: b.LedgerEntries - b.LedgerShipped, Restored: Time(b.Restored), Closed: b.Closed, Copies: b.Copies,
 		members: b.Members, findings: doctor.Backups(b, now), Troubles: []string{}, Nodes: []BackupNode{},
-		Inexact: b.Inexact, Retrying: b.Retrying,
+		Inexact: b.Inexact, Retrying: b.Retrying, Newer: NewerBackupOf(b.Newer), warnings: doctor.BackupWarnings(b),
+	}
+	for _, f := range d.warnings {
+		d.Warnings = slices.Compact(append(d.Warnings, f.ID))
+	}
+	if at := b.Drill; !at.Time.IsZero() {
+		d.Drill = &BackupDrillNote{Time(at.Time), at.Backup, !at.Failed}
 	}
 	for _, f := range d.findings {
 		d.Troubles = append(d.Troubles, f.ID)
@@ -174,6 +184,9 @@ func (d *BackupStatus) Render(p *Page) {
 		rows = append(rows, []string{"state", "NOT OK: " + strings.Join(d.Troubles, ", ")},
 			[]string{"next", d.findings[0].Next})
 	}
+	for _, f := range d.warnings {
+		rows = append(rows, []string{"WARNING", f.ID + ": " + f.Evidence}, []string{"next", f.Next})
+	}
 	p.Table(nil, rows)
 }
 
@@ -205,6 +218,9 @@ func (d *BackupStatus) summaryRows() (rows labeled) {
 		rows.addIf(true, "newest verified", "none")
 	} else {
 		rows.addIf(true, "newest verified", "%s", d.Verified.text())
+	}
+	if d.Drill != nil {
+		rows.addIf(true, "newest drill", "%s", d.Drill.text())
 	}
 	for _, f := range d.findings {
 		switch f.ID {
@@ -255,6 +271,36 @@ type BackupDamage struct {
 	Whole   uint64   `json:"whole_backup,string"` // the backup that needs none of the damaged files; 0 until one exists
 	Objects int      `json:"objects"`             // not replaced yet
 	Names   []string `json:"names"`
+}
+
+// BackupDrillNote is the cluster's record of a restore drill.
+type BackupDrillNote struct {
+	Time   Time   `json:"time"`
+	Backup uint64 `json:"backup,string"` // 0 if a failed drill was to read the newest backup
+	Passed bool   `json:"passed"`
+}
+
+func (d *BackupDrillNote) text() string {
+	if !d.Passed {
+		return "FAILED at " + d.Time.String()
+	}
+	return fmt.Sprintf("backup %d passed at %s", d.Backup, d.Time)
+}
+
+// NewerBackup is a backup that has more than some groups of a recovery.
+type NewerBackup struct {
+	Number        uint64 `json:"number,string"`
+	Time          Time   `json:"time"`
+	SecretsExpire Time   `json:"secrets_expire"`
+	Groups        []int  `json:"groups"`
+}
+
+// NewerBackupOf describes a newer backup, and returns nil if none is known.
+func NewerBackupOf(n admin.NewerBackup) *NewerBackup {
+	if n.Number == 0 {
+		return nil
+	}
+	return &NewerBackup{n.Number, Time(n.Time), Time(n.SecretsExpire), n.Groups}
 }
 
 // BackupNode reports whether one node can use the destination.
@@ -491,6 +537,8 @@ type BackupVerified struct {
 	Extra   []string             `json:"extra"`
 	Backups []BackupVerifiedItem `json:"backups"`
 	All     bool                 `json:"-"`
+	// DamagedSigners are the cluster's other signers whose ledgers would stop a restore.
+	DamagedSigners []string `json:"damaged_signers,omitempty"`
 }
 
 func (d BackupVerified) Render(p *Page) {

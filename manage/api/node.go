@@ -64,6 +64,8 @@ type Recover struct {
 	Alone  bool           `json:"alone"` // the node runs as the only source of state from its next start
 	Groups []RecoverGroup `json:"groups"`
 	Lost   []string       `json:"lost,omitempty"`
+	// Newer is a backup that has more than this node in groups that it would recover, or has recovered.
+	Newer *NewerBackup `json:"newer_backup,omitempty"`
 }
 
 func (d Recover) Render(p *Page) {

@@ -1,12 +1,15 @@
 package doctor
 
 import (
+	"fmt"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/backup/exactness"
 )
 
@@ -29,14 +32,68 @@ func Backups(b *client.Backups, now time.Time) []Finding {
 	return d.findings
 }
 
+// BackupWarnings returns the findings that need an operator, but leave the state of the backups OK. Scripts rely on the
+// exit code of "backup status --strict", so later kinds of findings are no part of that state.
+func BackupWarnings(b *client.Backups) []Finding {
+	d := &diagnosis{Facts: &Facts{Status: &client.Status{Backups: b}}}
+	d.checkNewerBackup()
+	d.checkDrill()
+	return d.findings
+}
+
 // checkBackups adds all findings about the cluster's backups.
 func (d *diagnosis) checkBackups() {
 	d.checkBackupState()
+	d.checkNewerBackup()
+	d.checkDrill()
 	d.checkBackupExactness()
 }
 
-// checkBackupExactness reports that the newest backup does not show a single instant. It is separate from
-// checkBackupState, because scripts rely on the exit code of "backup status --strict".
+// NewerBackupID is the ID of the finding about [client.Backups.Newer], by which an operator dismisses it.
+const NewerBackupID = "newer_backup"
+
+// DescribeNewerBackup says what a backup has more than some groups, and what the operator should do about it.
+func DescribeNewerBackup(n admin.NewerBackup) (evidence, next string) {
+	var groups []string
+	for _, group := range n.Groups {
+		groups = append(groups, strconv.Itoa(group))
+	}
+	evidence = fmt.Sprintf("backup %d of %s is newer than group(s) %s, and may have messages and changes that are "+
+		"missing there. Its mailbox secrets expire at %s", n.Number, formatTime(n.Time.UnixMilli()),
+		strings.Join(groups, ", "), formatTime(n.SecretsExpire.UnixMilli()))
+	next = fmt.Sprintf("stop the prune job, or copy the destination now. The recovered cluster gets each mailbox "+
+		"back with: sealmq backup export MAILBOX --backup %d\nsee \"A backup is newer than the survivor\" in "+
+		"docs/operating/disaster-recovery.md", n.Number)
+	return evidence, next
+}
+
+// checkNewerBackup reports a backup that has more than a recovered group, or that there may be one.
+func (d *diagnosis) checkNewerBackup() {
+	b := d.Status.Backups
+	if b == nil {
+		return
+	}
+	const dismiss = "sealmq backup dismiss " + NewerBackupID
+	if b.Newer.Number != 0 {
+		evidence, next := DescribeNewerBackup(b.Newer)
+		d.add(newerBackup, "", "%s", evidence).advise("%s\nwhen you have what you need: %s", next, dismiss)
+	}
+	if b.Newer.Failure != "" {
+		d.add(newerBackup, "", "the recovered cluster could not be compared with its backups: %s", b.Newer.Failure).
+			advise("stop the prune job and remove that cause, and the nodes try again. To give up: %s", dismiss)
+	}
+}
+
+// checkDrill reports that the newest restore drill has failed.
+func (d *diagnosis) checkDrill() {
+	if b := d.Status.Backups; b != nil && b.Drill.Failed {
+		d.add(drillFailed, "", "a restore drill failed at %s, and none has passed since",
+			formatTime(b.Drill.Time.UnixMilli())).
+			advise("see the error and fix its cause, until this passes: sealmq backup drill --kit FILE --key FILE")
+	}
+}
+
+// checkBackupExactness reports that the newest backup does not show a single instant.
 func (d *diagnosis) checkBackupExactness() {
 	b := d.Status.Backups
 	if b == nil || b.Inexact == "" {

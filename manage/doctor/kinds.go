@@ -92,6 +92,8 @@ var (
 	unitGivesUp         = kind(Warning, "unit_gives_up", "the unit does not always restart the node")
 	unitStartsEarly     = kind(Warning, "unit_starts_early", "the unit does not wait for the network")
 	unitNeedsShare      = kind(Warning, "unit_needs_share", "the unit requires a path that the node does not need")
+	newerBackup         = kind(Warning, NewerBackupID, "a backup may have messages that a recovery has lost")
+	drillFailed         = kind(Warning, "drill_failed", "the newest restore drill has failed")
 	backupWasDamaged    = kind(Warning, "backup_was_damaged", "no backup was verified since damage was found")
 	destinationUnusable = kind(Warning, "destination_unusable", "a node cannot use the backup destination")
 	backupIncomplete    = kind(Warning, "backup_incomplete", "the newest backup is missing messages")

@@ -186,7 +186,7 @@ func showBackups(v *visit) error {
 		Findings []api.Finding
 	}{visit: v, Backups: status.Backups}
 	if d.Backups != nil {
-		d.Findings = api.FindingsOf(doctor.Backups(d.Backups, time.Now()))
+		d.Findings = api.FindingsOf(append(doctor.Backups(d.Backups, time.Now()), doctor.BackupWarnings(d.Backups)...))
 	}
 	return v.show("backups", "Backups", d)
 }

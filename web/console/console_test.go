@@ -269,6 +269,15 @@ func TestBackupOutlivesItsRequestAndCanBeStopped(t *testing.T) {
 			t.Fatal("the backup is still running")
 		}
 	}
+
+	check(t, admin.New(c.admin).NoteFailedDrill(ctx, 0))
+	if text := s.get("/backups").text; !strings.Contains(text, "a restore drill failed at") {
+		t.Errorf("the page hides a failed drill:\n%s", text)
+	}
+	check(t, admin.New(c.admin).NoteDrill(ctx, 1))
+	if text := s.get("/backups").text; strings.Contains(text, "drill failed") || !strings.Contains(text, "passed") {
+		t.Errorf("the page hides a passed drill:\n%s", text)
+	}
 }
 
 // rows follows the links to the next page, and returns what a pattern has matched on all pages.

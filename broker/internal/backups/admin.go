@@ -89,7 +89,8 @@ func (b *Service) Init(ctx context.Context, address string, recipients []string)
 		// One destination can have several addresses, so its contents decide whether it is a new one. A backup may also
 		// have ended since the trial began.
 		moved := newest < before.Newest.Number || found.Address != row.Destination && newest < row.Newest.Number
-		notes = slices.Concat(found.Notes, formerSchedule(row), abandonedReplay(row))
+		notes = slices.Concat(found.Notes, formerSchedule(row), abandonedReplay(row),
+			abandonedNewerBackup(row, found.Address))
 		if moved {
 			notes = append(notes, "The newest backup is not at this destination. If it is at another destination, "+
 				"that one no longer receives erasures and keeps its mailbox secrets. Empty it once there is a "+
@@ -163,6 +164,27 @@ func (b *Service) NoteKit(ctx context.Context, madeMillis int64, digest [32]byte
 	return b.updateRow(ctx, func(row *storage.Backups) error {
 		row.KitMillis = madeMillis
 		row.KitDigest = digest
+		return nil
+	})
+}
+
+// NoteDrill records the result of a restore drill, if the feature level lets the row keep it.
+func (b *Service) NoteDrill(ctx context.Context, number uint64, failed bool) error {
+	control := b.node.Control()
+	if control.Level() < machine.LevelBackupFindings || control.Backups().Destination == "" {
+		return nil
+	}
+	return b.updateRow(ctx, func(row *storage.Backups) error {
+		row.Drill = storage.BackupDrill{AtMillis: b.node.NowMillis(), Backup: number, Failed: failed}
+		return nil
+	})
+}
+
+// DismissNewer forgets the backup that is newer than a recovered group, and stops looking for one.
+func (b *Service) DismissNewer(ctx context.Context) error {
+	return b.updateRow(ctx, func(row *storage.Backups) error {
+		row.Comparison = storage.BackupComparison{}
+		row.Newer = storage.NewerBackup{}
 		return nil
 	})
 }

@@ -86,7 +86,9 @@ func New(node Node, o Options) *Service {
 // Run does all background work for backups until ctx ends.
 func (b *Service) Run(ctx context.Context) {
 	background.Run(ctx,
-		b.scheduleRuns, b.keepLedger, b.recheckLedger, b.replayLedger, b.checker.collectResults, // only on the leader
+		// These work only on the leader.
+		b.scheduleRuns, b.keepLedger, b.recheckLedger, b.replayLedger, b.compareWithBackups, b.checker.collectResults,
+		// These work on every node.
 		b.runner.run, b.lender.run, b.checker.run, b.checker.joinTrials,
 	)
 }

@@ -44,6 +44,13 @@ func (b *Service) RegisterMetrics(register func(name, help string, value func() 
 	gauge("damage_found_timestamp_seconds",
 		"Time at which damage was last found, in Unix seconds. Reset to 0 when an intact backup is verified.",
 		func(s *machine.Backups) int64 { return s.Damage.FoundMillis / 1000 })
+	gauge("drill_failed", "1 if the newest restore drill has failed, otherwise 0.",
+		func(s *machine.Backups) int64 {
+			if s.Drill.Failed {
+				return 1
+			}
+			return 0
+		})
 	gauge("destination_usable", "0 if this node's last check of the destination failed, otherwise 1.",
 		func(s *machine.Backups) int64 {
 			if b.checker.ownResult(s.Destination).fails() {

@@ -100,6 +100,28 @@ func (c *FollowLedger) RequestFields(f *Fields) {
 
 func (*FollowLedger) ReplyFields(f *Fields) { f.Version() }
 
+// LacksPoint asks the leader of a group whether that has never come to a backup's point. It needs feature level 7.
+type LacksPoint struct {
+	Group uint16
+	Point [16]byte
+
+	Lacks bool
+}
+
+func (*LacksPoint) Op() Op { return 37 }
+
+func (c *LacksPoint) RequestFields(f *Fields) {
+	U16(f, &c.Group)
+	f.ID(&c.Point)
+	f.End()
+}
+
+func (c *LacksPoint) ReplyFields(f *Fields) {
+	f.Version()
+	f.Bool(&c.Lacks)
+	f.End()
+}
+
 // Verdict says whether a node can use a backup destination.
 type Verdict struct {
 	Tested bool

@@ -126,6 +126,21 @@ func ReadEnvironment(path string) (lines []byte, err error) {
 	return lines, nil
 }
 
+// ReadVariables returns the values in a file of NAME=value lines. Like systemd, it removes the quotes around them.
+func ReadVariables(path string) (map[string][]byte, error) {
+	lines, err := ReadEnvironment(path)
+	variables := map[string][]byte{}
+	for line := range strings.Lines(string(lines)) {
+		name, value, _ := strings.Cut(line, "=")
+		value = strings.TrimSpace(value)
+		if n := len(value); n >= 2 && value[0] == value[n-1] && strings.Contains(`"'`, value[:1]) {
+			value = value[1 : n-1]
+		}
+		variables[name] = []byte(value)
+	}
+	return variables, err
+}
+
 func exists(path string) bool {
 	_, err := os.Lstat(path)
 	return err == nil

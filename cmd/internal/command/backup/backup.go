@@ -274,11 +274,14 @@ func newOpen(a *cli.App) *cobra.Command {
 
 const dismissHelp = `A restore cannot carry over the backup destination or settings such as operator.listen
 and root_key. "sealmq doctor" warns about each of them until you configure it again.
-This command dismisses the warning for settings that the restored cluster does not need.`
+This command dismisses the warning for settings that the restored cluster does not need.
+
+With the name newer_backup, it dismisses the warning about a backup that has more than a
+recovered cluster. The backup itself stays until it is pruned.`
 
 func newDismiss(a *cli.App) *cobra.Command {
 	return &cobra.Command{
-		Use: "dismiss NAME...", Short: "Dismiss the warning about a setting that was not restored",
+		Use: "dismiss NAME...", Short: "Dismiss a warning that a restore or a recovery has left",
 		Long: dismissHelp, Args: cobra.MinimumNArgs(1), Example: "  sealmq backup dismiss zone operator.listen",
 		RunE: a.Run(func(ctx context.Context, c *client.Client, names []string) error {
 			b, err := admin.New(c).Backups(ctx)
@@ -286,16 +289,33 @@ func newDismiss(a *cli.App) *cobra.Command {
 				return fail.OperatorsOnly(err)
 			}
 			names = slices.Compact(slices.Sorted(slices.Values(names)))
-			for _, name := range names {
-				if !slices.Contains(b.ToDo, name) {
-					return fail.NotFound("sealmq doctor lists the remaining settings as restore_unfinished",
-						"there is no restore warning about %s", name)
-				}
-			}
-			if _, err := admin.New(c).NoteDone(ctx, names...); err != nil {
-				return fail.OperatorsOnly(err)
+			if err := dismissWarnings(ctx, admin.New(c), b, names); err != nil {
+				return err
 			}
 			return a.Out.Document(api.DoneOf("dismissed", strings.Join(names, " ")))
 		}),
 	}
+}
+
+// dismissWarnings dismisses the named warnings, unless one of them does not exist.
+func dismissWarnings(ctx context.Context, c *admin.Client, b *client.Backups, names []string) (err error) {
+	var settings []string
+	for _, name := range names {
+		switch {
+		case slices.Contains(b.ToDo, name):
+			settings = append(settings, name)
+		case name != doctor.NewerBackupID:
+			return fail.NotFound("sealmq doctor lists the remaining settings as restore_unfinished",
+				"there is no restore warning about %s", name)
+		case b.Newer.Number == 0 && b.Newer.Failure == "":
+			return fail.NotFound("sealmq doctor lists the remaining warnings", "there is no warning %s", name)
+		}
+	}
+	if len(settings) > 0 {
+		_, err = c.NoteDone(ctx, settings...)
+	}
+	if err == nil && len(settings) < len(names) {
+		_, err = c.DismissNewerBackup(ctx)
+	}
+	return fail.OperatorsOnly(err)
 }

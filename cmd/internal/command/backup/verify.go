@@ -3,6 +3,7 @@ package backup
 import (
 	"cmp"
 	"context"
+	"fmt"
 
 	"github.com/spf13/cobra"
 
@@ -16,7 +17,8 @@ import (
 const verifyHelp = `Reads the ledger and every object of a backup (default: the newest), and checks them
 against the signer's signatures. The command needs no key and writes nothing to the
 destination. The exit code is 7 if anything is damaged or missing. It is 5 if the backup
-could not be read, or if the result could not be reported to the cluster.
+could not be read, or if the result could not be reported to the cluster. A damaged
+ledger of another signer of the cluster causes a warning, because it stops a restore.
 
 Without --signer or --kit, the command gets the signer and the head from the cluster and
 reports the result to it. With either flag, it reports the result only if --context
@@ -59,6 +61,12 @@ func newVerify(a *cli.App) *cobra.Command {
 			if worst == nil || worst.State == backup.ErrUnread && f.State != backup.ErrUnread {
 				worst = f
 			}
+		}
+		for _, other := range v.OtherLedgers {
+			d.DamagedSigners = append(d.DamagedSigners, other.Signer.String())
+			a.Out.Line(fmt.Sprintf("warning: a restore or an export would stop at the ledger of another signer of "+
+				"this cluster: %v. Copy its files back. Only if that signer never served clients, restore with "+
+				"--ignore-signer %s", other.Err, other.Signer))
 		}
 		unshown := a.Out.Document(d)
 		if worst != nil {

@@ -145,7 +145,7 @@ func (t *treeReader) addStores() error {
 		if !exists(path) {
 			continue
 		}
-		variables, err := readVariables(path)
+		variables, err := install.ReadVariables(path)
 		if err != nil {
 			return err
 		}
@@ -155,21 +155,6 @@ func (t *treeReader) addStores() error {
 		t.addSecret("sealmq-"+user+"-store", variables)
 	}
 	return nil
-}
-
-// readVariables reads a file of NAME=value lines. Like systemd, it removes the quotes around a value.
-func readVariables(path string) (files, error) {
-	lines, err := install.ReadEnvironment(path)
-	variables := files{}
-	for line := range strings.Lines(string(lines)) {
-		name, value, _ := strings.Cut(line, "=")
-		value = strings.TrimSpace(value)
-		if n := len(value); n >= 2 && value[0] == value[n-1] && strings.Contains(`"'`, value[:1]) {
-			value = value[1 : n-1]
-		}
-		variables[name] = []byte(value)
-	}
-	return variables, err
 }
 
 func (t *treeReader) addIdentities() error {

@@ -1,10 +1,8 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
 
 	"github.com/spf13/cobra"
 
@@ -52,6 +50,7 @@ missing messages that the cluster had confirmed as stored, and cannot detect thi
 
 Messages that only the lost nodes had are lost. Without --yes, no log entry is changed.
 Erasures and losses of access are applied again from the backup destination's ledger.
+The command warns if a backup is newer than this node in a group that it would recover.
 
 With --lost, only the groups that have no quorum without those nodes are recovered, and
 all surviving nodes keep their data. The cluster's upgrade must be finished.
@@ -84,6 +83,10 @@ func NewRecoverCommand(a *cli.App) *cobra.Command {
 	lost := c.Flags().StringSlice("lost", nil, "recover only the groups that have no quorum without these `NODES`")
 	groups := c.Flags().IntSlice("lost-groups", nil,
 		"with --lost, go on although no copy of these mail `GROUPS` is left")
+	var variables map[string][]byte
+	c.PreRun = func(cmd *cobra.Command, _ []string) { // The command is about to give up the rights of root.
+		variables = readNodeVariables(cmd.Flag("config").Value.String())
+	}
 	return onNode(a, c, func(ctx context.Context, config *nodeconfig.Config) (err error) {
 		o := config.Options()
 		var ends []broker.GroupEnd
@@ -114,33 +117,13 @@ func NewRecoverCommand(a *cli.App) *cobra.Command {
 				LastIndex: api.Uint64(e.Index), WrittenAt: api.Time(e.Written), Absent: e.Absent,
 				RecoverOn: e.RecoverOn, Recovered: a.Yes && e.RecoverOn == o.Node})
 		}
+		useVariables(variables)
 		if len(*lost) == 0 || ends[0].RecoverOn == o.Node {
 			previewLedger(ctx, a, o)
 		}
+		d.Newer = previewBackups(ctx, a, o, ownGroups(o.Node, ends, len(*lost) == 0))
 		return a.Out.Document(d)
 	})
-}
-
-// previewLedger says what a recovery of the control group on this node would lack of the ledger.
-func previewLedger(ctx context.Context, a *cli.App, o broker.Options) {
-	missed, err := broker.InspectLedger(ctx, o)
-	then := "The recovered node tries again with its own credentials, and sealmq doctor reports ledger_unapplied " +
-		"until it succeeds"
-	if !missed.Replays {
-		then = "Below feature level 6, you must repeat the latest erasures, blocks and removals after the recovery"
-	}
-	switch err = cmp.Or(err, missed.Unread); {
-	case err != nil:
-		a.Out.Line(fmt.Sprintf("warning: cannot read the ledger at the backup destination: %v. %s", err, then))
-	case !missed.Known:
-		a.Out.Say("this node's stores name no backup destination, so no ledger was read. After the recovery, run " +
-			"sealmq doctor, and check the latest erasures and blocks")
-	case missed.Entries > 0 && !missed.Replays:
-		a.Out.Line(fmt.Sprintf("warning: this node lacks up to %d entries of the ledger. %s", missed.Entries, then))
-	case missed.Entries > 0:
-		a.Out.Say("this node lacks up to %d entries of the ledger at the backup destination. Once it is recovered, "+
-			"it applies them before it serves clients", missed.Entries)
-	}
 }
 
 // onNode completes a command that runs on the node whose configuration file --config names.

@@ -1,0 +1,139 @@
+package clustertest
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/sealmq/sealmq/broker"
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
+	"github.com/sealmq/sealmq/internal/backup"
+	"github.com/sealmq/sealmq/internal/backup/destination"
+	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/storage"
+	. "github.com/sealmq/sealmq/test/fixture"
+)
+
+const everyGroup = ^storage.GroupSet(0)
+
+// missBackup leaves only n3 of a site, which was down during the backup that it returns.
+func missBackup(t *testing.T) (laggingSurvivor, client.Backup) {
+	s := laggingSurvivor{Site: NewSite(t, 3, 2)}
+	s.Create("orders")
+	s.BackUp()
+	time.Sleep(time.Second)
+	Check(t, s.Stop("n3"))
+	s.Send("orders", 0, 100, 0)
+	missed := s.BackUp()
+	s.Kill("n1", "n2")
+	return s, missed
+}
+
+func awaitNewerBackup(s *Site, number uint64) (newer admin.NewerBackup) {
+	s.T.Helper()
+	Eventually(s.T, "the comparison", func() bool {
+		newer = Try(admin.New(s.Admin).Backups(s.T.Context())).In(s.T).Newer
+		return newer.Number == number && newer.Failure == ""
+	})
+	return newer
+}
+
+func TestNewerBackupIsReportedUntilItIsPruned(t *testing.T) {
+	Simulate(t, func(t *testing.T) {
+		s, missed := missBackup(t)
+		found := Try(broker.InspectBackups(t.Context(), s.Nodes["n3"], 0b101)).In(t)
+		if found.List == nil || found.List.Number != missed.Number || found.Groups != 0b101 || !found.Reports {
+			t.Fatalf("the preview is %+v", found)
+		}
+		s.recoverAndStart()
+		newer := awaitNewerBackup(s.Site, missed.Number)
+		if !slices.Equal(newer.Groups, []int{0, 1, 2}) || !newer.Time.Equal(missed.Time) ||
+			newer.SecretsExpire.Sub(newer.Time) != backup.SecretsLife {
+			t.Errorf("the cluster reports %+v", newer)
+		}
+		s.BackUp()
+		s.BackUp()
+		s.Kill("n3")
+		Check(t, s.Start("n3"))
+		Check(t, files.Rename(s.Offsite, s.Offsite+".away")) // A share that is not mounted has not lost the backup.
+		time.Sleep(90 * time.Second)
+		Check(t, files.Rename(s.Offsite+".away", s.Offsite))
+		time.Sleep(90 * time.Second)
+		s.Finds("newer_backup.*backup 2 of .*backup export MAILBOX --backup 2")
+
+		store := Try(destination.Open(s.Offsite)).In(t)
+		defer store.Close()
+		series := Try(backup.Find(t.Context(), store, s.Signer)).In(t)
+		Check(t, series.ListAll(t.Context()))
+		Try(series.Prune(t.Context(), backup.Retention{Keep: time.Second}, time.Now(), false)).In(t)
+		time.Sleep(time.Minute)
+		awaitNewerBackup(s.Site, 0)
+	})
+}
+
+// Later backups are made before the comparison succeeds.
+func TestNewerBackupIsFoundLate(t *testing.T) {
+	Simulate(t, func(t *testing.T) {
+		s, missed := missBackup(t)
+		Check(t, files.Rename(s.Offsite, s.Offsite+".away"))
+		if found := Try(broker.InspectBackups(t.Context(), s.Nodes["n3"], everyGroup)).In(t); found.Unread == nil {
+			t.Errorf("the preview is %+v", found)
+		}
+		s.recoverAndStart()
+		s.Finds("newer_backup.*could not be compared")
+		Check(t, files.Rename(s.Offsite+".away", s.Offsite))
+		s.BackUp()
+		s.BackUp()
+		awaitNewerBackup(s.Site, missed.Number)
+		if b := Try(admin.New(s.Admin).DismissNewerBackup(t.Context())).In(t); b.Newer.Number != 0 {
+			t.Errorf("after a dismissal: %+v", b.Newer)
+		}
+	})
+}
+
+func TestSurvivorThatHasTheBackupIsNotWarned(t *testing.T) {
+	Simulate(t, func(t *testing.T) {
+		s := laggingSurvivor{Site: NewSite(t, 3, 2)}
+		s.Create("orders")
+		time.Sleep(time.Second)
+		Check(t, s.Stop("n3")) // That writes the destination to its stores.
+		Check(t, s.Start("n3"))
+		s.Send("orders", 0, 3, 0)
+		s.BackUp()
+		s.BackUp()
+		time.Sleep(time.Second)
+		s.Kill() // Only the logs have the points.
+		found := Try(broker.InspectBackups(t.Context(), s.Nodes["n3"], everyGroup)).In(t)
+		if !found.Known || found.List != nil || found.Unread != nil {
+			t.Errorf("the preview is %+v", found)
+		}
+		s.recoverAndStart()
+		time.Sleep(30 * time.Second)
+		awaitNewerBackup(s.Site, 0)
+	})
+}
+
+// The control group needs no recovery, and does not notice that a mail group was behind.
+func TestNewerBackupOfOneMailGroup(t *testing.T) {
+	Simulate(t, func(t *testing.T) {
+		f := newSpreadFleet(t, 6, 2)
+		mailboxes := f.filled("before")
+		left, lost := f.holders(1)[0], f.holders(1)[1:]
+		f.BackUp()
+		f.crash(left)
+		f.Send(mailboxes[0], 3, 9, 100)
+		missed := f.BackUp()
+		f.crash(lost...)
+		if on := f.recoverOn(left, lost...); len(on) != 1 || on[1] != left {
+			t.Fatalf("want only group 1 on %s: %v", left, on)
+		}
+		if found := Try(broker.InspectBackups(t.Context(), f.Nodes[left], 1<<1)).In(t); found.Groups != 1<<1 {
+			t.Errorf("the preview is %+v", found)
+		}
+		f.resume(left)
+		if newer := awaitNewerBackup(f.Site, missed.Number); !slices.Equal(newer.Groups, []int{1}) {
+			t.Errorf("the cluster reports %+v", newer)
+		}
+	})
+}
