@@ -41,8 +41,13 @@ func (o Ownership) EndingAt(now time.Time) (first time.Time) {
 // UsualLifetime is for how long a name is signed, unless its service is temporary or the organisation chooses a time.
 const UsualLifetime = 365 * 24 * time.Hour
 
-// EndedAsPlanned reports whether the newest of the verified statements for a name has expired, was for less than the
-// usual time, and was never renewed. A short lifetime alone proves nothing, because renewals can keep one.
+// IsTemporary reports whether a statement is for less than the usual time, and was never renewed. A short lifetime
+// alone proves nothing, because renewals can keep one.
+func (s *Statement) IsTemporary() bool {
+	return s.Issued.Equal(s.Since) && s.Until.Sub(s.Issued) < UsualLifetime
+}
+
+// EndedAsPlanned reports whether the newest of the verified statements for a name was temporary, and has expired.
 func EndedAsPlanned(all []*Statement, name string, now time.Time) bool {
 	var newest *Statement
 	for _, s := range all {
@@ -50,6 +55,5 @@ func EndedAsPlanned(all []*Statement, name string, now time.Time) bool {
 			newest = s
 		}
 	}
-	return newest != nil && !now.Before(newest.Until) && newest.Issued.Equal(newest.Since) &&
-		newest.Until.Sub(newest.Issued) < UsualLifetime
+	return newest != nil && !now.Before(newest.Until) && newest.IsTemporary()
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
@@ -64,11 +65,11 @@ func (p *Plan) signTitle(ctx context.Context, title Scope) error {
 // withdrawTitle withdraws a title in the cluster, and then takes it out of the register. In that order, a repeat still
 // finds the title after a failure.
 func (p *Plan) withdrawTitle(ctx context.Context, title Scope) error {
-	forms := ca.Encode(p.state.stored[title]...)
+	forms := slices.Clone(p.state.stored[title])
 	if registered := p.state.registered[title]; registered != nil {
-		forms = append(forms, registered.Marshal())
+		forms = append(forms, registered)
 	}
-	if err := admin.New(p.cluster.Client).WithdrawTitles(ctx, forms); err != nil {
+	if err := admin.New(p.cluster.Client).WithdrawTitles(ctx, ca.Encode(forms...)); err != nil {
 		return err
 	}
 	if owner := p.state.services[title.Subject]; isPattern(title.Subject) || owner != nil && owner.mailboxes > 0 {
@@ -79,10 +80,12 @@ func (p *Plan) withdrawTitle(ctx context.Context, title Scope) error {
 		p.cluster.Say("the register still has the title. To remove it there too, run the same command where the " +
 			"organisation's key is")
 	}
-	if p.state.signer == nil {
-		return nil
+	for i := 0; i < len(forms) && p.state.signer != nil; i++ {
+		if err := p.state.signer.Withdraw(forms[i]); err != nil {
+			return err
+		}
 	}
-	return p.state.signer.Remove(title.asTitle())
+	return nil
 }
 
 // ensureGrant creates a grant if it is missing, and changes its rate limits if wanted differs from present.

@@ -541,17 +541,13 @@ func (o *Organisation) Renew(certificates *Register) (valid []*org.Statement, re
 	if err != nil {
 		return nil, 0, err
 	}
-	inUse := func(c *Certificate) bool {
-		_, temporary, err := c.Lifetime(o.dir)
-		return !c.Blocked && !c.Retired && !temporary && err == nil
-	}
 	for _, s := range all {
 		known := certificates.Of(s.Subject)
 		if len(known) > 0 && !slices.ContainsFunc(known, isRenewable) {
 			continue // Its metadata may have been erased.
 		}
 		if o.CanSign() && s.Due(time.Now()) && (s.Kind == org.Title || len(known) == 0 ||
-			slices.ContainsFunc(known, inUse)) {
+			slices.ContainsFunc(known, o.isInUse)) {
 			if s, err = o.issueStatement(s, 0); err != nil {
 				return nil, renewed, err
 			}
@@ -562,6 +558,12 @@ func (o *Organisation) Renew(certificates *Register) (valid []*org.Statement, re
 		}
 	}
 	return valid, renewed, nil
+}
+
+// isInUse reports whether a certificate is neither blocked, retired nor temporary.
+func (o *Organisation) isInUse(c *Certificate) bool {
+	_, temporary, err := c.Lifetime(o.dir)
+	return isRenewable(c) && !temporary && err == nil
 }
 
 // isRenewable reports whether a certificate is neither blocked nor retired.

@@ -18,20 +18,22 @@ import (
 // backups, so a backup can take statements out of the register, but adds none: those wait until an operator confirms
 // them.
 
-// unconfirmedDir is a second register with the statements that wait. Only a restored directory has it.
+// unconfirmedDir is a second register with the statements that wait. Only a directory that is known to have gone back
+// in time has it.
 const unconfirmedDir = "unconfirmed"
 
-// ErrUnconfirmed means that statements from a backup still wait for an operator.
-var ErrUnconfirmed = errors.New("some names or titles come from a backup, and are signed again only after you " +
-	"have confirmed them. To list them, run: sealmq org adopt")
+// ErrUnconfirmed means that statements from a backup or a cluster still wait for an operator.
+var ErrUnconfirmed = errors.New("some names or titles come from a backup or the cluster, and are signed again " +
+	"only after you have confirmed them. To list them, run: sealmq org adopt")
 
-// unconfirmedRegister returns the second register, which has the statements from a backup that an operator has yet to
-// confirm. It cannot sign.
+// unconfirmedRegister returns the second register, which has the statements that an operator has yet to confirm. It
+// cannot sign.
 func (o *Organisation) unconfirmedRegister() *Organisation {
 	return &Organisation{Signer: o.Signer, dir: filepath.Join(o.dir, unconfirmedDir)}
 }
 
-// isRestored reports whether the directory comes from a restore or a recovery kit.
+// isRestored reports whether the directory comes from a restore or a recovery kit, or "org adopt" has found it to be
+// an old copy.
 func (o *Organisation) isRestored() bool {
 	_, err := files.Stat(o.unconfirmedRegister().dir)
 	return err == nil
@@ -128,7 +130,7 @@ func (o *Organisation) takeReportedStatement(s *org.Statement) error {
 		return cmp.Or(unread, err)
 	case isRenewalOf(s, known):
 		return o.registerStatement(s)
-	case known != nil && !s.Since.After(known.Since), waits != nil && !s.Since.After(waits.Since):
+	case !IsNewerThan(s, known), !IsNewerThan(s, waits):
 		return nil
 	case s.Kind == org.Name && known == nil && o.isArchived(s): // The register is newer, and has withdrawn it.
 		return nil
@@ -192,7 +194,7 @@ func (o *Organisation) Unconfirmed() (current, past []*org.Statement, err error)
 	past, err = o.unconfirmedRegister().History()
 	current = slices.DeleteFunc(current, func(s *org.Statement) bool {
 		known, _ := o.Registered(s) // An operator may have signed it anew.
-		return !o.hasSigned(s) || known != nil && !s.Since.After(known.Since)
+		return !o.hasSigned(s) || !IsNewerThan(s, known)
 	})
 	return current, slices.DeleteFunc(past, func(s *org.Statement) bool { return !o.hasSigned(s) }), cmp.Or(unread, err)
 }

@@ -105,8 +105,8 @@ func (o *Operator) Withdraw(ctx context.Context, found *ca.Organisation, subject
 	if len(all)+len(titles) == 0 {
 		return fail.NotFound("sealmq org ls lists the names and titles", "there is no such statement")
 	}
-	for _, s := range all {
-		if err := found.Remove(s); err != nil {
+	for _, s := range slices.Concat(all, titles) {
+		if err := found.Withdraw(s); err != nil {
 			return err
 		}
 	}

@@ -93,7 +93,7 @@ func (f *File) refuseOutdated(signer *ca.Organisation, holder string) error {
 	return fail.Exists("the organisation has signed another identity key than that in "+f.out.Path, hint)
 }
 
-// findWaitingName returns the signed name from a restored backup that nobody has confirmed yet, or nil.
+// findWaitingName returns the signed name from a backup or the cluster that nobody has confirmed yet, or nil.
 func findWaitingName(signer *ca.Organisation, name string) (*org.Statement, error) {
 	waiting, _, err := signer.Unconfirmed()
 	for _, s := range waiting {
@@ -111,7 +111,7 @@ func adviseSigning(signer *ca.Organisation, name string, key [32]byte) string {
 	sign := fmt.Sprintf("sealmq org sign %s %x", name, key)
 	switch waiting, _ := findWaitingName(signer, name); {
 	case waiting != nil:
-		return "the name is from a backup. Confirm it with sealmq org adopt, and run this command again"
+		return "the name is from a backup or the cluster. Confirm it with sealmq org adopt, and run this command again"
 	case signer.CanSign():
 		return "if this is the newest key of " + name + ", sign it in place of any other: " + sign
 	}

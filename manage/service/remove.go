@@ -44,8 +44,8 @@ func (o Operator) RemoveRights(ctx context.Context, name string) error {
 	if err := admin.New(o.Client).WithdrawTitles(ctx, ca.Encode(titles...)); err != nil {
 		return err
 	}
-	for _, title := range registered {
-		if err := signer.Remove(title); err != nil {
+	for i := 0; i < len(titles) && signer != nil; i++ {
+		if err := signer.Withdraw(titles[i]); err != nil {
 			return err
 		}
 	}
