@@ -176,6 +176,9 @@ func (d OrganisationStatus) Render(p *Page) {
 			p.Line("  sealmq org title '%s' '%s'", s.Name, s.Owns)
 		}
 	}
+	if len(d.NotRenewed) > 0 {
+		p.Line("To confirm those of the present key together, start with: sealmq org adopt")
+	}
 	if len(d.FormerKey) > 0 {
 		p.Line("\n%d service(s) still believe a replaced key of the organisation, such as %s.\nTo change that, %s",
 			len(d.FormerKey), d.FormerKey[0], doctor.FollowReplacement)

@@ -349,6 +349,7 @@ func (d *diagnosis) checkSignedNames(n *Names) {
 	if len(n.EndSoon) > 0 {
 		first := slices.MinFunc(n.EndSoon, func(a, b *org.Statement) int { return a.Until.Compare(b.Until) })
 		d.add(statementsEnding, "", "%d statement(s) are overdue; one about %s expires at %s", len(n.EndSoon),
-			first.Subject, formatTime(first.Until.UnixMilli())).advise("where the organisation's key is: sealmq renew")
+			first.Subject, formatTime(first.Until.UnixMilli())).
+			advise("where the organisation's key is: sealmq renew. If they stay overdue, run there: sealmq org status")
 	}
 }

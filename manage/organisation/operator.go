@@ -56,7 +56,7 @@ func (o *Operator) Status(ctx context.Context, found *ca.Organisation) (d api.Or
 		}
 		if kept, err := found.Registered(s); err != nil {
 			return d, err
-		} else if kept == nil {
+		} else if ca.IsNewerThan(s, kept) {
 			notRenewed = append(notRenewed, s)
 		}
 	}
