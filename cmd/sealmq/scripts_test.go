@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"crypto/ed25519"
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
@@ -22,6 +23,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/sealmq/sealmq/cmd/internal/clitest"
+	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
 )
 
@@ -47,7 +49,7 @@ func TestScripts(t *testing.T) {
 		Cmds: clitest.Commands{
 			"lasts": lasts, "aged": aged, "ended": endedCertificate, "printed": printed,
 			"weaken": weaken, "rewrite": rewrite, "hosts": certificateHosts,
-			"unmarked": unmarked, "follow": follow, "scrapes": scrapes,
+			"unmarked": unmarked, "follow": follow, "scrapes": scrapes, "agedtitle": agedTitle,
 		},
 	})
 }
@@ -85,6 +87,31 @@ func aged(ts *testscript.TestScript, neg bool, args []string) {
 			leaf.RawSubject, leaf.Subject.SerialNumber = nil, issued.AddDate(0, 0, -days).Format(form)
 		}
 	})
+}
+
+// agedtitle DAYS DIRECTORY PATTERN: signs the titles for a pattern again as they would be had they been given that many
+// days earlier.
+func agedTitle(ts *testscript.TestScript, neg bool, args []string) {
+	days, err := strconv.Atoi(args[0])
+	ts.Check(err)
+	key, err := pki.ReadPrivateKey(ts.MkAbs(args[1] + "/org.key"))
+	ts.Check(err)
+	paths, err := filepath.Glob(ts.MkAbs(args[1] + "/signed/titles/*.pem"))
+	ts.Check(err)
+	for _, path := range paths {
+		block, _ := pem.Decode([]byte(ts.ReadFile(path)))
+		title, err := org.Parse(block.Bytes)
+		ts.Check(err)
+		if title.Resource != args[2] {
+			continue
+		}
+		for _, at := range []*time.Time{&title.Since, &title.Issued, &title.Until} {
+			*at = at.AddDate(0, 0, -days)
+		}
+		ts.Check(title.Sign(key.(ed25519.PrivateKey)))
+		block.Bytes = title.Marshal()
+		ts.Check(os.WriteFile(path, pem.EncodeToMemory(block), 0o600))
+	}
 }
 
 // unmarked AUTHORITY CERTIFICATE...: signs certificates again with a serial number as 0.3.0 and earlier chose them.

@@ -88,7 +88,12 @@ type Adoption struct {
 	Adopted bool        `json:"adopted"`
 	Items   []Statement `json:"items"`
 	History []Statement `json:"history"`
+
+	Options string `json:"-"` // The next commands need these too.
 }
+
+// withOptions appends d.Options to a text that ends in a command.
+func (d Adoption) withOptions(text string) string { return strings.TrimSpace(text + " " + d.Options) }
 
 func (d Adoption) Render(p *Page) {
 	StatementList{Items: d.Items}.Render(p)
@@ -100,8 +105,9 @@ func (d Adoption) Render(p *Page) {
 	case n == 0:
 		p.Line("nothing waits for confirmation")
 	case d.Adopted:
-		p.Line("adopted %d statement(s). To renew those that are due, run: sealmq renew", n)
+		p.Line("adopted %d statement(s). %s", n, d.withOptions("To renew those that are due, run: sealmq renew"))
 	default:
-		p.Line("remove each wrong one with sealmq org withdraw, and then run: sealmq org adopt --yes")
+		p.Line("%s, %s", d.withOptions("remove each wrong one with sealmq org withdraw"),
+			d.withOptions("and then run: sealmq org adopt --yes"))
 	}
 }

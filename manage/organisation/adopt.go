@@ -2,17 +2,26 @@ package organisation
 
 import (
 	"context"
+	"errors"
+	"fmt"
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
+	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/ca"
+	"github.com/sealmq/sealmq/manage/renewal"
 )
 
-// Adopt lists the statements that a restored register has from the cluster only. If the operator has confirmed them, it
-// takes them into the register.
-func (o *Operator) Adopt(ctx context.Context, found *ca.Organisation, confirmed bool) (d api.Adoption, _ error) {
-	if err := o.catchUpRegister(ctx, found); err != nil {
+// Adopt lists the statements that the cluster or its backup has, and the register lacks. If the operator has confirmed
+// them, it takes them into the register.
+func (o *Operator) Adopt(ctx context.Context, found *ca.Organisation, confirmed bool) (d api.Adoption, err error) {
+	if found.IsFromKit() {
+		err = o.catchUpRegister(ctx, found)
+	} else if found.CanSign() {
+		err = o.holdLacking(ctx, found, confirmed)
+	}
+	if err != nil {
 		return d, err
 	}
 	current, past, err := found.Unconfirmed()
@@ -28,11 +37,43 @@ func (o *Operator) Adopt(ctx context.Context, found *ca.Organisation, confirmed 
 	}, nil
 }
 
+// holdLacking makes the statements that the register lacks wait for confirmation. A confirmation covers only what was
+// listed before it, so that a node cannot slip a statement in.
+func (o *Operator) holdLacking(ctx context.Context, found *ca.Organisation, confirmed bool) error {
+	lacking, err := o.findLacking(ctx, found)
+	if err != nil { // What waits already can be confirmed without the cluster.
+		o.Warn("the register was not compared with the cluster: " + err.Error())
+		return ctx.Err()
+	}
+	lacking = found.WithoutWaiting(lacking)
+	if confirmed && len(lacking) > 0 {
+		return &ca.Error{Kind: ca.Unconfirmed, Message: fmt.Sprintf("nothing was adopted, because the cluster has %d "+
+			"name(s) or title(s) that were not listed yet. %s", len(lacking), renewal.AdviseAdopting(o.Dir))}
+	}
+	return found.HoldForConfirmation(lacking)
+}
+
+// findLacking asks the cluster as a renewal does. Without the CAs, or with older nodes, it asks as an operator, whom
+// the cluster does not tell which names are withdrawn.
+func (o *Operator) findLacking(ctx context.Context, found *ca.Organisation) (lacking []*org.Statement, err error) {
+	if ca.HasAuthorities(o.Dir) {
+		o.Renewal.CA = o.Dir
+		if lacking, err = o.Renewal.FindLacking(ctx, found); !errors.Is(err, renewal.ErrCannotList) {
+			return lacking, err
+		}
+	}
+	err = o.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
+		reported, err := admin.New(c).Statements(ctx)
+		if err == nil {
+			lacking, err = found.FindLacking(reported, ca.OpenRegister(o.Dir), nil)
+		}
+		return err
+	})
+	return lacking, err
+}
+
 // catchUpRegister compares a register that has just come from a recovery kit with the running cluster.
 func (o *Operator) catchUpRegister(ctx context.Context, found *ca.Organisation) error {
-	if !found.IsFromKit() {
-		return nil
-	}
 	return o.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 		statements, err := admin.New(c).Statements(ctx)
 		if err != nil {

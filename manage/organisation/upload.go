@@ -27,7 +27,7 @@ func (o *Operator) RenewStatements(ctx context.Context, found *ca.Organisation) 
 	}
 	valid, renewed, err := found.Renew(ca.OpenRegister(o.Dir))
 	if err == nil {
-		err = cmp.Or(o.uploadRegister(ctx, found, valid), renewal.CheckConfirmed(found, o.Say))
+		err = cmp.Or(o.uploadRegister(ctx, found, valid), renewal.CheckConfirmed(found, o.Dir, nil, o.Say))
 	}
 	if err != nil {
 		return 0, 0, err

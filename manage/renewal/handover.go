@@ -147,6 +147,32 @@ func (h *clusterLink) listPrincipals(ctx context.Context) (*wire.PrincipalListRe
 	}
 }
 
+// maxStatementBytes is more than the list of an honest node has.
+const maxStatementBytes = 256 << 20
+
+// listStatements returns the encoded statements that the cluster stores, unverified. timeout limits each page.
+func (h *clusterLink) listStatements(ctx context.Context, timeout time.Duration) (all [][]byte, _ error) {
+	for m, size := new(wire.StatementList), 0; ; {
+		var page wire.StatementListReply
+		ctx, cancel := context.WithTimeout(ctx, timeout)
+		err := h.call(ctx, m, &page)
+		cancel()
+		if err != nil {
+			return nil, err
+		}
+		for _, b := range page.Statements {
+			all, size = append(all, bytes.Clone(b)), size+len(b)+64 // An empty one takes memory too.
+		}
+		if len(page.Next) == 0 {
+			return all, nil
+		}
+		if bytes.Compare(page.Next, m.After) <= 0 || len(page.Statements) == 0 || size > maxStatementBytes {
+			return nil, fmt.Errorf("node %s returned an invalid or oversized list of statements", h.node)
+		}
+		m.After = bytes.Clone(page.Next)
+	}
+}
+
 // call sends a request and decodes its reply. It tries the nodes in turn until one accepts it, one refuses it for good,
 // or ctx ends.
 func (h *clusterLink) call(ctx context.Context, m, reply wire.Message) error {

@@ -190,9 +190,7 @@ func (r *Renewal) Run(ctx context.Context, args []string) (_ *Report, err error)
 	if err := r.renewStatements(ctx); err != nil {
 		r.report.addOutcome("signed names and titles", err)
 	}
-	if err := CheckConfirmed(r.signer, r.Say); err != nil && len(args) == 0 {
-		r.report.addOutcome("signed names and titles", err)
-	}
+	r.checkRegister(ctx, len(args) > 0)
 	if len(args) == 0 { // This comes last, because it waits for the nodes that are down.
 		r.report.Items = append(r.report.Items, r.reportMissingMembers(ctx)...)
 	}

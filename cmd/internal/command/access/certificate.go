@@ -40,6 +40,8 @@ listed as "unconfirmed", and is not renewed, in any of these cases:
 If you recognize such a certificate, confirm it by running "sealmq renew FILE" once with
 its saved copy. The exit code is 9 while any certificate is unconfirmed, or while a node
 or a name with mailboxes has none here. A name that has only grants causes a warning.
+So does a signed name or title that only the cluster has, and once it is due, the exit code
+is 9. Confirm it with "sealmq org adopt".
 
 A certificate keeps its lifetime unless you set --lifetime. A service or operator
 certificate with a lifetime of less than a year is temporary. It is renewed only if you
