@@ -127,6 +127,7 @@ var renewalHandlers = newTable(
 	unary(handleRenewalList, readsOnly),
 	unary(handleRenewalKeyRevoke, audits(audit.KeyRevoke)),
 	unary(handleRenewalSlotMap, readsOnly),
+	unary(handleRenewalStatementList, readsOnly),
 	unary(handleRenewalStatementPut, audits(audit.StatementPut, audit.TitleWithdraw)),
 )
 

@@ -16,7 +16,7 @@ func TestEveryRequestHasAHandler(t *testing.T) {
 			t.Errorf("%s has a handler: %v, want %v", typ, h != nil, want)
 		}
 		want := renewalOnly[typ] || typ == wire.TypePrincipalList || typ == wire.TypeSlotMap ||
-			typ == wire.TypeStatementPut || typ == wire.TypeKeyRevoke
+			typ == wire.TypeStatementPut || typ == wire.TypeStatementList || typ == wire.TypeKeyRevoke
 		if h := renewalHandlers.find(typ); (h != nil) != want || want && h.serve == nil {
 			t.Errorf("%s has the handler %+v on a connection for renewals", typ, h)
 		}

@@ -115,6 +115,22 @@ func handleStatementList(r *request, m *wire.StatementList) (wire.Message, error
 	})
 }
 
+// handleRenewalStatementList lists all statements for an operator who renews certificates.
+func handleRenewalStatementList(r *request, m *wire.StatementList) (wire.Message, error) {
+	control := r.server.control
+	err := cmp.Or(mayRenewCertificates(r), r.checkClusterOpen(), needsLevel(control, machine.LevelStatements))
+	if err != nil {
+		return nil, err
+	}
+	if m.Name != "" {
+		return nil, refusal(wire.CodeBadRequest, "this connection cannot look up a name")
+	}
+	if err := r.catchUp([]Group{control}); err != nil { // The operator asks only one node.
+		return nil, err
+	}
+	return r.server.names.Statements.ListPageForRenewal(m.After)
+}
+
 // reportWithdrawn returns the reply to an upload, with the titles that were refused because they are withdrawn. A
 // client that cannot read that list gets an error instead.
 func reportWithdrawn(put *statementRequest, c *names.Change) (wire.Message, error) {

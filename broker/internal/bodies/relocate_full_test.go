@@ -173,7 +173,8 @@ func TestSweepOnATightDiskNeedsNoMoreThanThereIs(t *testing.T) {
 		n.runFor(time.Minute)
 		n.must(n.FlushStores(t.Context()))
 		synctest.Wait()
-		if free := n.FreeBytes(); free < 1<<20 { // A range stays if the disk does not show the gain of the last ones yet.
+		// A range stays if the disk does not show the gain of the last ones yet.
+		if free := n.FreeBytes(); free < 1<<20 {
 			t.Errorf("only %d bytes are free", free)
 		}
 		n.checkIntact(left)

@@ -95,6 +95,29 @@ func (st *Statements) ListPage(after []byte) (*wire.StatementListReply, error) {
 	})
 }
 
+// ListPageForRenewal is like [Statements.ListPage], but shows a withdrawn name as past. If it were left out, the name
+// that it has replaced would seem to be the newest.
+func (st *Statements) ListPageForRenewal(after []byte) (*wire.StatementListReply, error) {
+	reply, err := st.ListPage(after)
+	if err != nil {
+		return nil, err
+	}
+	for i, b := range reply.Statements {
+		name, err := org.Parse(b)
+		if err != nil || name.Kind != org.Name {
+			continue
+		}
+		recorded, err := st.control.Rows().Withdrawals(name.Subject, "")
+		if err != nil {
+			return nil, err
+		}
+		if MatchWithdrawn(recorded)(name) {
+			reply.Statements[i] = name.MarshalPast(name.Until)
+		}
+	}
+	return reply, nil
+}
+
 // LookUp returns the signed keys of a name, and its titles for a mailbox unless that is empty. It leaves out
 // other titles, because they name mailboxes that the client may not know.
 func (s *Service) LookUp(name, mailbox, asker string) (*wire.StatementListReply, error) {
