@@ -10,7 +10,6 @@ import (
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/destination"
 	"github.com/sealmq/sealmq/raftlog"
-	"github.com/sealmq/sealmq/raftlog/journal"
 	"github.com/sealmq/sealmq/storage"
 )
 
@@ -30,12 +29,6 @@ func InspectBackups(ctx context.Context, o Options, groups storage.GroupSet) (ne
 		return newer, err
 	}
 	defer d.Close()
-	var failed error
-	logs, err := d.OpenJournal(func(err error) { failed = cmp.Or(failed, datadir.ExplainFatal(d.Path, err)) })
-	if err != nil {
-		return newer, err
-	}
-	defer func() { err = errors.Join(err, logs.Close(), failed) }()
 	var row storage.Backups
 	var raised []uint64
 	_, err = storage.InspectRows(d.StoreOptions(nil), 1, func(rows storage.Reader) (err error) {
@@ -51,7 +44,7 @@ func InspectBackups(ctx context.Context, o Options, groups storage.GroupSet) (ne
 	var lists []*backup.List
 	lists, newer.Unread = readNewestLists(ctx, o.Cluster, &row)
 	for _, l := range lists {
-		if newer.Groups, err = findLackingGroups(d, logs, l, groups); err != nil {
+		if newer.Groups, err = findLackingGroups(d, l, groups); err != nil {
 			return newer, err
 		} else if newer.Groups != 0 {
 			newer.List = l
@@ -83,8 +76,7 @@ func readNewestLists(ctx context.Context, cluster [16]byte, row *storage.Backups
 
 // findLackingGroups returns those of some groups that have the point of a backup neither in their rows nor in their
 // logs.
-func findLackingGroups(d *datadir.Dir, logs *journal.Journal, l *backup.List, groups storage.GroupSet,
-) (lacking storage.GroupSet, err error) {
+func findLackingGroups(d *datadir.Dir, l *backup.List, groups storage.GroupSet) (lacking storage.GroupSet, err error) {
 	applied, err := storage.InspectRows(d.StoreOptions(nil), len(d.Layout.Groups), func(rows storage.Reader) error {
 		lacks, err := rows.LacksPoint(l.Point)
 		if group := rows.GroupID(); lacks && groups.Has(group) && !l.IsOlder(group) {
@@ -92,9 +84,15 @@ func findLackingGroups(d *datadir.Dir, logs *journal.Journal, l *backup.List, gr
 		}
 		return err
 	})
+	if err != nil || lacking == 0 {
+		return 0, err
+	}
+	var failed error
+	logs, err := d.OpenJournal(func(err error) { failed = cmp.Or(failed, datadir.ExplainFatal(d.Path, err)) })
 	if err != nil {
 		return 0, err
 	}
+	defer func() { err = errors.Join(err, logs.Close(), failed) }()
 	for _, group := range lacking.List() {
 		if has, err := hasPointAfter(logs.Group(group), applied[group].Index, l.Point); err != nil {
 			return 0, err
