@@ -62,8 +62,8 @@ func DescribeNewerBackup(n admin.NewerBackup) (evidence, next string) {
 		"missing there. Its mailbox secrets expire at %s", n.Number, formatTime(n.Time.UnixMilli()),
 		strings.Join(groups, ", "), formatTime(n.SecretsExpire.UnixMilli()))
 	next = fmt.Sprintf("stop the prune job, or copy the destination now. The recovered cluster gets each mailbox "+
-		"back with: sealmq backup export MAILBOX --backup %d\nsee \"A backup is newer than the survivor\" in "+
-		"docs/operating/disaster-recovery.md", n.Number)
+		"back with: sealmq backup export MAILBOX --backup %d (see \"A backup is newer than the survivor\" in "+
+		"docs/operating/disaster-recovery.md)", n.Number)
 	return evidence, next
 }
 
@@ -76,7 +76,7 @@ func (d *diagnosis) checkNewerBackup() {
 	const dismiss = "sealmq backup dismiss " + NewerBackupID
 	if b.Newer.Number != 0 {
 		evidence, next := DescribeNewerBackup(b.Newer)
-		d.add(newerBackup, "", "%s", evidence).advise("%s\nwhen you have what you need: %s", next, dismiss)
+		d.add(newerBackup, "", "%s", evidence).advise("%s. When you have what you need: %s", next, dismiss)
 	}
 	if b.Newer.Failure != "" {
 		d.add(newerBackup, "", "the recovered cluster could not be compared with its backups: %s", b.Newer.Failure).

@@ -104,9 +104,7 @@ func previewBackups(ctx context.Context, a *cli.App, o broker.Options, groups st
 	}
 	evidence, next := doctor.DescribeNewerBackup(newer)
 	a.Out.Line("warning: on this node, " + evidence)
-	for line := range strings.SplitSeq(next, "\n") {
-		a.Out.Line(line)
-	}
+	a.Out.Line(next)
 	if !found.Reports {
 		a.Out.Line("save this warning: below feature level 7, sealmq doctor does not repeat it")
 	}
