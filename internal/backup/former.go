@@ -15,10 +15,21 @@ import (
 // life is from when to when a signer has written to a destination.
 type life struct{ first, last time.Time }
 
-// lifeOf takes the beginning from names where it can, because a copy of the destination has new dates. It takes the end
-// from the destination's dates, because a name may be dated in the future.
-func lifeOf(s *Series, objects []destination.Object) (l life) {
-	var named, written []time.Time
+// extend makes the life include a time.
+func (l *life) extend(t time.Time) {
+	if l.first.IsZero() || t.Before(l.first) {
+		l.first = t
+	}
+	if l.last.IsZero() || t.After(l.last) {
+		l.last = t
+	}
+}
+
+// traces has the times in the names of a signer's files, and their dates at the destination.
+type traces struct{ named, written life }
+
+// note takes in the files of a series among some objects.
+func (t *traces) note(s *Series, objects []destination.Object) {
 	for _, o := range objects {
 		name, own := strings.CutPrefix(o.Name, s.prefix)
 		if !own {
@@ -26,21 +37,24 @@ func lifeOf(s *Series, objects []destination.Object) (l life) {
 		}
 		id, ok := runOf(name)
 		if ok || strings.HasPrefix(name, initPrefix) && fromHex(id[:], strings.TrimPrefix(name, initPrefix)) {
-			named = append(named, id.Time())
+			t.named.extend(id.Time())
 		}
 		if !o.Written.IsZero() { // a hidden object has no date
-			written = append(written, o.Written)
+			t.written.extend(o.Written)
 		}
 	}
-	if len(named) == 0 {
-		named = written
-	} else if len(written) == 0 {
-		written = named
-	}
-	if len(named) > 0 {
-		l = life{slices.MinFunc(named, time.Time.Compare), slices.MaxFunc(written, time.Time.Compare)}
-	}
-	return l
+}
+
+// life takes the beginning from names where it can, because a copy of the destination has new dates. It takes the end
+// from the destination's dates, because a name may be dated in the future.
+func (t *traces) life() life {
+	return life{cmp.Or(t.named, t.written).first, cmp.Or(t.written, t.named).last}
+}
+
+func lifeOf(s *Series, objects []destination.Object) life {
+	var t traces
+	t.note(s, objects)
+	return t.life()
 }
 
 func (l life) overlaps(other life) bool {
@@ -73,14 +87,10 @@ func (s *Series) RemoveFormer(ctx context.Context, f Former, now time.Time, dry 
 	if err := s.mayRemove(ctx, f, now); err != nil {
 		return p, err
 	}
-	objects, err := r.list(ctx, "")
-	if err != nil {
+	if err := r.list(ctx, "", nil, func(o destination.Object) { r.series.files.add(o.Name, o.Size) }); err != nil {
 		return p, err
-	} else if len(objects) == 0 && r.Failure == nil {
+	} else if r.series.files.count == 0 && r.Failure == nil {
 		return p, fmt.Errorf("%w: %s", ErrForeign, f.Signer)
-	}
-	for _, o := range objects {
-		r.series.sizes[o.Name] = o.Size
 	}
 	// Once the manifests are gone, nothing leads to the files that the listing has left out.
 	for names := range slices.Chunk(r.series.numbered(listDir), smallInFlight) {
@@ -104,7 +114,10 @@ func (s *Series) RemoveFormer(ctx context.Context, f Former, now time.Time, dry 
 	if p.Backups = lists - len(r.series.numbered(listDir)); err != nil {
 		return p, err
 	}
-	_, err = r.removeAll(ctx, only(r.series.names(""), func(name string) bool {
+	if err := r.removeEach(ctx, r.series.files.unmarked(func(ID) bool { return true })); err != nil {
+		return p, err
+	}
+	_, err = r.removeAll(ctx, only(r.series.files.otherNames(), func(name string) bool {
 		return f.Rehearsal || !strings.HasPrefix(name, ledgerDir)
 	}))
 	if err != nil {
@@ -135,11 +148,15 @@ func (s *Series) mayRemove(ctx context.Context, f Former, now time.Time) error {
 		return FormerRefusal(fmt.Sprintf("the last verified backup, %d, is no longer intact at this destination: %s",
 			f.Verified, verify))
 	}
-	objects, err := listToEnd(ctx, s.store, fmt.Sprintf("%x/", s.Cluster))
-	if err != nil {
-		return &Fault{"the destination", ErrUnread, err}
+	var ours, theirs traces
+	for objects, err := range listInBatches(ctx, s.store, fmt.Sprintf("%x/", s.Cluster), destination.Range{}) {
+		if err != nil {
+			return &Fault{"the destination", ErrUnread, err}
+		}
+		ours.note(s, objects)
+		theirs.note(newSeries(s.store, s.Cluster, f.Signer), objects)
 	}
-	present, former := lifeOf(s, objects), lifeOf(newSeries(s.store, s.Cluster, f.Signer), objects)
+	present, former := ours.life(), theirs.life()
 	wrote := "that signer last wrote at " + former.last.UTC().Format(time.RFC3339)
 	older := former.first.Before(present.first)
 	switch {

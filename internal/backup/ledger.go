@@ -64,7 +64,7 @@ func ShipLedger(ctx context.Context, store destination.Store, cluster [16]byte, 
 	signer := atrest.NewSigner(secret)
 	var failed []error
 	for i, name := range l.names(secret) {
-		if _, there := s.sizes[name]; there && uint64(i) < l.Shipped {
+		if there := s.files.has(name); there && uint64(i) < l.Shipped {
 			continue
 		} else if there {
 			if _, err := s.readSigned(ctx, name, maxEntryBytes); err == nil {
@@ -100,7 +100,7 @@ func MissedEntries(ctx context.Context, store destination.Store, cluster [16]byt
 		return nil, err
 	}
 	for _, name := range l.names(secret) {
-		delete(s.sizes, name)
+		s.files.remove(name)
 	}
 	for stored, failed := range s.readEntries(ctx) {
 		var entry []byte
@@ -156,7 +156,7 @@ const ledgerFaults = 100
 
 // readEntry returns a sealed entry. It spares the request for a file whose size shows that it is no entry.
 func (s *Series) readEntry(ctx context.Context, name string) ([]byte, error) {
-	if size := s.sizes[name]; size < paddedBytes || size > maxEntryBytes {
+	if size := s.files.size(name); size < paddedBytes || size > maxEntryBytes {
 		return nil, &Fault{s.prefix + name, ErrDamaged, fmt.Errorf("%d bytes is not a valid size for a ledger entry",
 			size)}
 	}

@@ -71,13 +71,12 @@ func (r *removal) leftovers(ctx context.Context, over func(ID, destination.Objec
 	unfinished := map[ID]bool{}
 	for _, name := range names {
 		run, _ := runOf(name)
-		unfinished[run], spared = true, spared+s.sizes[name]
+		unfinished[run], spared = true, spared+s.files.size(name)
 	}
 	atWork := func(o destination.Object) bool {
 		name := strings.TrimPrefix(o.Name, s.prefix)
 		if run, ok := runOf(name); ok {
-			_, known := s.sizes[name]
-			return !known && !r.dry || !over(run, o) // in a dry run, the series forgets files that are there
+			return !s.files.has(name) && !r.dry || !over(run, o) // in a dry run, the series forgets files that are there
 		}
 		return numberOf(listDir, name) > 0 && unfinished[runOfList(name)]
 	}
@@ -85,10 +84,12 @@ func (r *removal) leftovers(ctx context.Context, over func(ID, destination.Objec
 	// before shows in the second listing, or misses the rings before it writes its list.
 	rings := only(names, func(name string) bool { return strings.Contains(name, "/ring-") })
 	for _, step := range [][]string{only(names, isPart), rings} {
-		if objects, err := listToEnd(ctx, s.store, s.prefix); err != nil {
-			return 0, &Fault{"the destination", ErrUnread, err}
-		} else if slices.ContainsFunc(objects, atWork) {
-			return spared - r.Bytes, nil
+		for objects, err := range listInBatches(ctx, s.store, s.prefix, destination.Range{}) {
+			if err != nil {
+				return 0, &Fault{"the destination", ErrUnread, err}
+			} else if slices.ContainsFunc(objects, atWork) {
+				return spared - r.Bytes, nil
+			}
 		}
 		if all, err := r.removeAll(ctx, step); !all {
 			return 0, err
@@ -112,11 +113,10 @@ func (s *Series) unneeded(ctx context.Context) ([]string, error) {
 	if len(lists) > 1 {
 		recent = slices.MinFunc([]ID{runOfList(lists[len(lists)-2]), runOfList(lists[len(lists)-1])}, ID.compare)
 	}
-	names := only(s.names(""), func(name string) bool {
-		run, ok := runOf(name)
+	names := slices.Collect(s.files.unmarked(func(run ID) bool {
 		_, finished := dates[run]
-		return ok && !finished && run.compare(recent) >= 0
-	})
+		return !finished && run.compare(recent) >= 0
+	}))
 	needed := map[string]bool{}
 	for _, name := range lists {
 		if len(names) == 0 || runOfList(name).Time().Before(recent.Time()) {

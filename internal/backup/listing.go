@@ -3,8 +3,10 @@ package backup
 import (
 	"context"
 	"errors"
+	"iter"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/sealmq/sealmq/internal/backup/destination"
 )
@@ -28,29 +30,38 @@ var indexRange = destination.Range{Without: []string{runDir, secretsDir}}
 
 var errNotListed = errors.New("only the index of the destination was listed")
 
-// listToEnd is [destination.Store.List] for a listing that must not end early. It asks for more until none comes.
-func listToEnd(ctx context.Context, store destination.Store, prefix string, within ...destination.Range) (
-	all []destination.Object, err error) {
-	if len(within) == 0 {
-		within = []destination.Range{{}}
-	}
-	for _, r := range within {
-		for {
+// listBatch is about how many entries of a listing are in memory at a time. Tests lower it.
+var listBatch = 50_000
+
+// listInBatches is [destination.Store.List] for a listing that must not end early, and may be too long to hold. It asks
+// for more until none comes. No batch is empty, except with an error, which ends the listing.
+func listInBatches(ctx context.Context, store destination.Store, prefix string, r destination.Range,
+) iter.Seq2[[]destination.Object, error] {
+	return func(yield func([]destination.Object, error) bool) {
+		for r.Enough = listBatch; ; {
 			some, err := store.List(ctx, prefix, r)
 			if err != nil {
-				return nil, err
+				yield(nil, err)
+				return
 			} else if len(some) == 0 {
-				break
+				return
 			}
-			r.After = some[len(some)-1].Name
-			if all == nil { // A copy of millions of entries would double the memory.
-				all = some
-			} else {
-				all = append(all, some...)
+			if r.After = some[len(some)-1].Name; !yield(some, nil) {
+				return
 			}
 		}
 	}
-	slices.SortFunc(all, compareNames)
+}
+
+// listToEnd returns all batches of [listInBatches].
+func listToEnd(ctx context.Context, store destination.Store, prefix string, r destination.Range) (
+	all []destination.Object, err error) {
+	for some, err := range listInBatches(ctx, store, prefix, r) {
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, some...)
+	}
 	return all, nil
 }
 
@@ -67,12 +78,17 @@ func (s *Series) ListAll(ctx context.Context) error {
 
 // list lists all files of the series anew.
 func (s *Series) list(ctx context.Context) error {
-	objects, err := listToEnd(ctx, s.store, s.prefix)
-	if err != nil {
-		return err
+	var files fileSet
+	for some, err := range listInBatches(ctx, s.store, s.prefix, destination.Range{}) {
+		if err != nil {
+			return err
+		}
+		for _, o := range some {
+			files.add(strings.TrimPrefix(o.Name, s.prefix), o.Size)
+		}
 	}
 	s.forgetFiles()
-	s.note(objects...)
+	s.files = files
 	s.listed = allFiles
 	reads := strayReads
 	return s.sift(ctx, &reads)
@@ -99,8 +115,7 @@ func (s *Series) listWholeDir(ctx context.Context, dir string) error {
 }
 
 func (s *Series) forgetFiles() {
-	clear(s.sizes)
-	clear(s.absent)
+	s.files, s.absent, s.indexed = fileSet{}, fileSet{}, nil
 }
 
 // lookFor tries to read those of some objects that the series does not know yet, so that [Series.present] is certain
@@ -108,9 +123,8 @@ func (s *Series) forgetFiles() {
 func (s *Series) lookFor(ctx context.Context, objects []Object) (found []destination.Object, err error) {
 	unknown := map[string]int64{}
 	for i := range objects {
-		name := objects[i].name()
-		if _, listed := s.sizes[name]; !listed && !s.absent[name] {
-			unknown[name] = objects[i].Size
+		if o := &objects[i]; !s.files.hasObject(o) && !s.absent.hasObject(o) {
+			unknown[o.name()] = o.Size
 		}
 	}
 	for names := range slices.Chunk(slices.Sorted(maps.Keys(unknown)), smallInFlight) {
@@ -120,12 +134,12 @@ func (s *Series) lookFor(ctx context.Context, objects []Object) (found []destina
 			case ctx.Err() != nil:
 				return nil, context.Cause(ctx)
 			case errors.Is(err, destination.ErrNotFound):
-				s.absent[name] = true
+				s.absent.add(name, 0)
 			case errors.Is(err, destination.ErrTooLarge):
-				s.sizes[name] = unknown[name]
+				s.files.add(name, unknown[name])
 				found = append(found, destination.Object{Name: name, Size: unknown[name]})
 			case err == nil:
-				s.sizes[name] = 0
+				s.files.add(name, 0)
 			default:
 				return nil, &Fault{s.prefix + name, ErrUnread, err}
 			}
@@ -139,7 +153,7 @@ func (s *Series) lookForAll(ctx context.Context, lists []*List) ([]destination.O
 	var unlisted []Object
 	for _, l := range lists {
 		for i := 0; l != nil && i < len(l.Objects); i++ {
-			if _, listed := s.sizes[l.Objects[i].name()]; !listed {
+			if !s.files.hasObject(&l.Objects[i]) {
 				unlisted = append(unlisted, l.Objects[i])
 			}
 		}

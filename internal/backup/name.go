@@ -67,11 +67,22 @@ func ParseSigner(text string) (s Signer, err error) {
 
 func (s Signer) String() string { return hex.EncodeToString(s[:]) }
 
-// fromHex fills dst, and reports whether text is exactly its lower-case hexadecimal form.
+const hexDigits = "0123456789abcdef"
+
+// fromHex fills dst, and reports whether text is exactly its lower-case hexadecimal form. It allocates nothing, because
+// a prune calls it for millions of names.
 func fromHex(dst []byte, text string) bool {
-	b, _ := hex.DecodeString(text)
-	copy(dst, b)
-	return hex.EncodeToString(dst) == text
+	if len(text) != hex.EncodedLen(len(dst)) {
+		return false
+	}
+	for i := range dst {
+		high, low := strings.IndexByte(hexDigits, text[2*i]), strings.IndexByte(hexDigits, text[2*i+1])
+		if high < 0 || low < 0 {
+			return false
+		}
+		dst[i] = byte(high<<4 | low)
+	}
+	return true
 }
 
 func prefixOf(cluster [16]byte, s Signer) string { return fmt.Sprintf("%x/%s/", cluster, s) }
@@ -93,8 +104,12 @@ func numberOf(dir, name string) uint64 {
 
 // runOf returns the run in the name of an object or a part.
 func runOf(name string) (run ID, ok bool) {
-	parts := strings.Split(name, "/")
-	ok = len(parts) == 3 && (parts[0]+"/" == runDir || parts[0]+"/" == secretsDir) && fromHex(run[:], parts[1])
+	rest, ok := strings.CutPrefix(name, runDir)
+	if !ok {
+		rest, ok = strings.CutPrefix(name, secretsDir)
+	}
+	text, file, inDir := strings.Cut(rest, "/")
+	ok = ok && inDir && !strings.Contains(file, "/") && fromHex(run[:], text)
 	return run, ok
 }
 

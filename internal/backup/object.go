@@ -1,8 +1,9 @@
 package backup
 
 import (
-	"fmt"
 	"path"
+	"slices"
+	"strings"
 
 	"github.com/sealmq/sealmq/internal/atrest"
 	"github.com/sealmq/sealmq/internal/codec"
@@ -42,12 +43,32 @@ type Object struct {
 // ringOf returns the object with the keys of a run, without its size and hash. Every run writes that first.
 func ringOf(run ID) Object { return Object{Kind: KindRing, Run: run, ID: run} }
 
+// kindNames begin the names of the objects in the directory of a run.
+var kindNames = [...]string{KindRing: "ring", KindRows: "rows", KindBodies: "bodies", KindSummary: "summary"}
+
 func (o *Object) name() string {
 	if o.Kind == KindSecrets {
-		return fmt.Sprintf("%s%s/%s", secretsDir, o.Run, o.ID)
+		return secretsDir + o.Run.String() + "/" + o.ID.String()
 	}
-	kinds := [...]string{KindRing: "ring", KindRows: "rows", KindBodies: "bodies", KindSummary: "summary"}
-	return fmt.Sprintf("%s%s/%s-%s", runDir, o.Run, kinds[o.Kind], o.ID)
+	return runDir + o.Run.String() + "/" + kindNames[o.Kind] + "-" + o.ID.String()
+}
+
+// objectNamed returns the kind, the run and the ID of the object that has a name, if an object can have it.
+func objectNamed(name string) (o Object, ok bool) {
+	if o.Run, ok = runOf(name); !ok {
+		return o, false
+	}
+	id := name[strings.LastIndexByte(name, '/')+1:]
+	if strings.HasPrefix(name, secretsDir) {
+		o.Kind = KindSecrets
+		return o, fromHex(o.ID[:], id)
+	}
+	kind, id, _ := strings.Cut(id, "-")
+	if kind == "" || !slices.Contains(kindNames[:], kind) {
+		return o, false
+	}
+	o.Kind = Kind(slices.Index(kindNames[:], kind))
+	return o, fromHex(o.ID[:], id)
 }
 
 // dir returns the directory of the object's name.

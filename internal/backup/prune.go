@@ -45,7 +45,8 @@ func (s *Series) Prune(ctx context.Context, keep Retention, now time.Time, dry b
 			second = number
 		}
 	}
-	needed, recent, thin := map[string]bool{}, newest.Run, thinning{every: keep.Thin}
+	recent, thin := newest.Run, thinning{every: keep.Thin}
+	defer s.files.clearMarks()
 	for names := range slices.Chunk(lists, smallInFlight) {
 		some, errs := s.readLists(ctx, names)
 		if err := cmp.Or(errs...); err != nil {
@@ -75,16 +76,13 @@ func (s *Series) Prune(ctx context.Context, keep Retention, now time.Time, dry b
 				continue
 			}
 			p.Kept = append(p.Kept, s.Restorable(l))
-			for i := range l.Objects {
-				needed[l.Objects[i].name()] = true
-			}
+			s.files.mark(l.Objects)
 		}
 	}
 	LendSecrets(p.Kept, now)
-	_, err = r.removeAll(ctx, slices.DeleteFunc(s.names(""), func(name string) bool {
-		run, ok := runOf(name)
-		_, finished := dates[run]
-		return !ok || needed[name] || run.compare(recent) >= 0 && !(finished && dates[run].Before(run.Time()))
+	err = r.removeEach(ctx, s.files.unmarked(func(run ID) bool {
+		date, finished := dates[run]
+		return run.compare(recent) < 0 || finished && date.Before(run.Time())
 	}))
 	if err != nil {
 		return p, err
@@ -102,15 +100,9 @@ func (s *Series) checkStrays(ctx context.Context) error {
 	if _, err := s.lookFor(ctx, rings); err != nil {
 		return err
 	}
-	unfinished, dates := map[ID]bool{}, s.dates()
-	for name := range s.sizes {
-		if run, ok := runOf(name); ok {
-			_, finished := dates[run]
-			unfinished[run] = !finished
-		}
-	}
+	hasFiles, dates := s.files.runs(), s.dates()
 	for _, name := range s.strays {
-		if unfinished[runOfList(name)] {
+		if _, finished := dates[runOfList(name)]; hasFiles[runOfList(name)] && !finished {
 			cause := errors.New("several files are named as the manifest of this run, and no signed one was found")
 			return &Fault{s.prefix + name, ErrDamaged, cause}
 		}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"maps"
 	"slices"
 	"strings"
@@ -34,33 +35,34 @@ func (r *Removed) Add(other Removed) {
 // removal deletes files of a series. A refusal is counted and does not end it, so that all goes that can.
 type removal struct {
 	Removed
-	series       *Series
-	dry          bool
-	untilRefused bool             // for nodes, which often may delete nothing
-	gone         map[string]int64 // sizes by name
-	refused      map[string]bool
+	series        *Series
+	dry           bool
+	untilRefused  bool // for nodes, which often may delete nothing
+	gone, refused fileSet
 }
 
-// list is [withHidden] with names below the series' prefix. It notes it as a failure if hidden objects cannot be seen.
-func (r *removal) list(ctx context.Context, dir string, within ...destination.Range) ([]destination.Object, error) {
-	objects, err := withHidden(ctx, r.series.store, r.series.prefix+dir, within...)
+// list is [eachWithHidden] with names below the series' prefix. It notes it as a failure if hidden objects cannot be
+// seen.
+func (r *removal) list(ctx context.Context, dir string, within []destination.Range, fn func(destination.Object)) error {
+	err := eachWithHidden(ctx, r.series.store, r.series.prefix+dir, within, func(o destination.Object) {
+		o.Name = strings.TrimPrefix(o.Name, r.series.prefix)
+		fn(o)
+	})
 	if errors.Is(err, destination.ErrVersionsUnknown) {
 		r.Failure = cmp.Or(r.Failure, err)
 	} else if err != nil {
-		return nil, &Fault{"the destination", ErrUnread, err}
+		return &Fault{"the destination", ErrUnread, err}
 	}
-	for i := range objects {
-		objects[i].Name = strings.TrimPrefix(objects[i].Name, r.series.prefix)
-	}
-	return objects, nil
+	return nil
 }
 
 // noteDeletion takes in how the deletion of a file has ended. The series forgets a deleted file, also in a dry run.
 func (r *removal) noteDeletion(name string, err error) error {
-	size := r.series.sizes[name]
+	size := r.series.files.size(name)
 	switch {
 	case err == nil:
-		r.Files, r.Bytes, r.gone[name] = r.Files+1, r.Bytes+size, size
+		r.Files, r.Bytes = r.Files+1, r.Bytes+size
+		r.gone.add(name, size)
 		r.series.noteAbsent(name)
 		return nil
 	case errors.Is(err, destination.ErrLocked):
@@ -70,17 +72,14 @@ func (r *removal) noteDeletion(name string, err error) error {
 	default:
 		return err
 	}
-	r.Refused, r.refused[name] = r.Refused+1, true
+	r.Refused++
+	r.refused.add(name, 0)
 	return nil
 }
 
 // removeAll deletes files that the series lists, in no particular order, and reports whether all are gone.
 func (r *removal) removeAll(ctx context.Context, names []string) (all bool, err error) {
-	if r.gone == nil {
-		r.gone = map[string]int64{}
-		r.refused = map[string]bool{}
-	}
-	left := only(names, func(name string) bool { return !r.isGone(name) && !r.refused[name] })
+	left := only(names, func(name string) bool { return !r.isGone(name) && !r.refused.has(name) })
 	for len(left) > 0 && !(r.untilRefused && r.Refused > r.Locked) {
 		some := left[:min(len(left), smallInFlight)]
 		if r.untilRefused && r.Files == 0 {
@@ -103,15 +102,27 @@ func (r *removal) removeAll(ctx context.Context, names []string) (all bool, err 
 	return len(only(names, r.isGone)) == len(names), nil
 }
 
-func (r *removal) isGone(name string) bool {
-	_, gone := r.gone[name]
-	return gone
+// removeEach is removeAll for more names than should be in memory at a time.
+func (r *removal) removeEach(ctx context.Context, names iter.Seq[string]) error {
+	var some []string
+	for name := range names {
+		if some = append(some, name); len(some) >= listBatch {
+			if _, err := r.removeAll(ctx, some); err != nil {
+				return err
+			}
+			some = some[:0]
+		}
+	}
+	_, err := r.removeAll(ctx, some)
+	return err
 }
+
+func (r *removal) isGone(name string) bool { return r.gone.has(name) }
 
 // deletedRanges returns ranges that have all deleted files. Those are the oldest of their directories.
 func (r *removal) deletedRanges() (ranges []destination.Range) {
 	last := map[string]string{}
-	for name := range r.gone {
+	for name := range r.gone.names("") {
 		dir, _, found := strings.Cut(name, "/")
 		if !found {
 			return nil
@@ -119,7 +130,7 @@ func (r *removal) deletedRanges() (ranges []destination.Range) {
 		last[dir] = max(last[dir], name)
 	}
 	for _, dir := range slices.Sorted(maps.Keys(last)) {
-		end := r.series.prefix + last[dir] + " " // No name has a lower character.
+		end := justAfter(r.series.prefix + last[dir])
 		ranges = append(ranges, destination.Range{After: r.series.prefix + dir + "/", Before: end})
 	}
 	return ranges
@@ -127,12 +138,11 @@ func (r *removal) deletedRanges() (ranges []destination.Range) {
 
 // confirm looks whether what was deleted is gone. Some stores answer a delete with success, and only hide the object.
 func (r *removal) confirm(ctx context.Context) error {
-	if r.dry || len(r.gone) == 0 {
+	if r.dry || r.gone.count == 0 {
 		return nil
 	}
-	objects, err := r.list(ctx, "", r.deletedRanges()...)
-	for _, o := range objects {
-		if size, deleted := r.gone[o.Name]; deleted {
+	return r.list(ctx, "", r.deletedRanges(), func(o destination.Object) {
+		if size, deleted := r.gone.get(o.Name); deleted {
 			r.Files, r.Bytes, r.Refused = r.Files-1, r.Bytes-size, r.Refused+1
 			if strings.HasPrefix(o.Name, secretsDir) {
 				r.Secrets++
@@ -141,6 +151,5 @@ func (r *removal) confirm(ctx context.Context) error {
 				fmt.Errorf("the destination accepted the deletion of %s, but the file still exists",
 					r.series.prefix+o.Name))
 		}
-	}
-	return err
+	})
 }

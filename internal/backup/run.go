@@ -157,7 +157,7 @@ func (r *Run) buildOnParts(ctx context.Context) {
 		finished[last] = true
 	}
 	useless := 0
-	for _, name := range slices.Backward(r.series.names(runDir)) {
+	for _, name := range slices.Backward(r.series.files.otherNames()) {
 		if run, ok := runOf(name); !ok || !isPart(name) || run.compare(last) <= 0 || finished[run] || r.misdated(run) {
 			continue
 		}

@@ -35,7 +35,7 @@ func (r *Run) readNewest(ctx context.Context) (*List, error) {
 		return nil, err
 	}
 	lists := s.numbered(listDir)
-	large := slices.ContainsFunc(lists, func(name string) bool { return s.sizes[name] > listSlack })
+	large := slices.ContainsFunc(lists, func(name string) bool { return s.files.size(name) > listSlack })
 	if len(lists) > 0 && numberOf(listDir, lists[0]) == r.o.After && !large {
 		since, err := s.listRecentRuns(ctx)
 		if err != nil {
@@ -78,7 +78,7 @@ func (r *Run) listReused(ctx context.Context, newest *List, listed destination.R
 		case r.isDue(phaseOf(o.Run)):
 			due[o.dir()] = true
 		default:
-			r.series.sizes[o.name()] = o.Size
+			r.series.files.add(o.name(), o.Size)
 		}
 	}
 	return r.series.listDirs(ctx, due)
@@ -91,7 +91,7 @@ func (r *Run) listWritten(ctx context.Context) error {
 	for _, o := range r.objects {
 		if !r.protected[o.Run] || r.o.Checked.IsZero() {
 			dirs[o.dir()] = true
-			delete(r.series.sizes, o.name())
+			r.series.files.remove(o.name())
 		}
 	}
 	if err := r.series.listDirs(ctx, dirs); err != nil {

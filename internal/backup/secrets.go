@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -87,15 +88,63 @@ func (s *Series) deletionDates(now time.Time) map[ID]time.Time {
 	return dates
 }
 
-// withHidden lists the objects below a prefix, and those that a bucket still keeps behind delete markers. If the bucket
-// does not tell of these, it returns the others with [destination.ErrVersionsUnknown].
+// withHidden returns the objects that [eachWithHidden] finds, in order.
 func withHidden(ctx context.Context, store destination.Store, prefix string, within ...destination.Range) (
-	[]destination.Object, error) {
-	objects, err := listToEnd(ctx, store, prefix, within...)
-	if err != nil {
+	all []destination.Object, err error) {
+	err = eachWithHidden(ctx, store, prefix, within, func(o destination.Object) { all = append(all, o) })
+	if err != nil && !errors.Is(err, destination.ErrVersionsUnknown) {
 		return nil, err
 	}
-	histories, err := store.ListVersions(ctx, prefix, within...)
+	slices.SortFunc(all, compareNames)
+	return all, err
+}
+
+// eachWithHidden calls fn with the objects below a prefix, and with those that a bucket still keeps behind delete
+// markers. If the bucket does not tell of these, it goes through the others, and returns
+// [destination.ErrVersionsUnknown].
+func eachWithHidden(ctx context.Context, store destination.Store, prefix string, within []destination.Range,
+	fn func(destination.Object)) error {
+	if len(within) == 0 {
+		within = []destination.Range{{}}
+	}
+	var unknown error
+	var shown []destination.Object
+	flush := func(r destination.Range) error {
+		objects, err := addHidden(ctx, store, prefix, r, shown)
+		if shown = nil; errors.Is(err, destination.ErrVersionsUnknown) {
+			unknown, err = err, nil
+		}
+		for _, o := range objects {
+			fn(o)
+		}
+		return err
+	}
+	for _, rest := range within {
+		for some, err := range listInBatches(ctx, store, prefix, rest) {
+			if shown = append(shown, some...); len(shown) >= listBatch {
+				done := rest
+				rest.After = shown[len(shown)-1].Name
+				done.Before = justAfter(rest.After)
+				err = cmp.Or(err, flush(done))
+			}
+			if err != nil {
+				return err
+			}
+		}
+		if err := flush(rest); err != nil {
+			return err
+		}
+	}
+	return unknown
+}
+
+// justAfter returns the end of a range whose last name is given. No name has a character below the space.
+func justAfter(name string) string { return name + " " }
+
+// addHidden adds the hidden objects of a range to those that its listing has shown.
+func addHidden(ctx context.Context, store destination.Store, prefix string, r destination.Range,
+	objects []destination.Object) ([]destination.Object, error) {
+	histories, err := store.ListVersions(ctx, prefix, r)
 	if errors.Is(err, destination.ErrNoVersions) {
 		return objects, nil
 	}
@@ -110,7 +159,8 @@ func withHidden(ctx context.Context, store destination.Store, prefix string, wit
 
 // endSecrets deletes the secrets that have ended, hidden ones too.
 func (r *removal) endSecrets(ctx context.Context, newest *List, now time.Time) error {
-	objects, err := r.list(ctx, secretsDir)
+	var objects []destination.Object
+	err := r.list(ctx, secretsDir, nil, func(o destination.Object) { objects = append(objects, o) })
 	if err != nil {
 		return err
 	}
@@ -158,7 +208,7 @@ func (r *removal) removeSecrets(ctx context.Context, newest *List, ended []desti
 	var names, hidden []string
 	for _, o := range ended {
 		names = append(names, o.Name)
-		if _, shown := r.series.sizes[o.Name]; !shown {
+		if !r.series.files.has(o.Name) {
 			hidden = append(hidden, o.Name)
 		}
 	}

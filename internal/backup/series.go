@@ -22,19 +22,16 @@ type Series struct {
 	store  destination.Store
 	prefix string
 	listed scope
-	sizes  map[string]int64 // by name below the prefix
-	absent map[string]bool  // the files that a read has not found, or that were deleted
-	strays []string         // files that only have the name of a list: see sift
-	others []*Series        // of the same cluster, before and after restores
+	files  fileSet
+	absent fileSet   // the files that a read has not found, or that were deleted
+	strays []string  // files that only have the name of a list: see sift
+	others []*Series // of the same cluster, before and after restores
 
-	indexed *secretsIndex // nil after a change of sizes
+	indexed *secretsIndex // nil after a change of files
 }
 
 func newSeries(store destination.Store, cluster [16]byte, signer Signer) *Series {
-	return &Series{
-		Cluster: cluster, Signer: signer, store: store, prefix: prefixOf(cluster, signer), sizes: map[string]int64{},
-		absent: map[string]bool{},
-	}
+	return &Series{Cluster: cluster, Signer: signer, store: store, prefix: prefixOf(cluster, signer)}
 }
 
 // Find returns the series of a signer. It lists only the index of the destination; see [Series.ListAll].
@@ -71,15 +68,15 @@ func (s *Series) Others(ignore []Signer) (others []Signer) {
 func (s *Series) note(objects ...destination.Object) {
 	s.indexed = nil
 	for _, o := range objects {
-		s.sizes[strings.TrimPrefix(o.Name, s.prefix)] = o.Size
+		s.files.add(strings.TrimPrefix(o.Name, s.prefix), o.Size)
 	}
 }
 
 // noteAbsent makes a file count as missing, even if a read would find it.
 func (s *Series) noteAbsent(name string) {
 	s.indexed = nil
-	s.absent[name] = true
-	delete(s.sizes, name)
+	s.absent.add(name, 0)
+	s.files.remove(name)
 }
 
 var errNoMarker = errors.New(`the marker file of "sealmq backup init" is missing at the destination. ` +
@@ -122,15 +119,7 @@ func (s *Series) listsFrom(number uint64) destination.Range {
 }
 
 // names returns the names that begin with a prefix, in order.
-func (s *Series) names(prefix string) (names []string) {
-	for name := range s.sizes {
-		if strings.HasPrefix(name, prefix) {
-			names = append(names, name)
-		}
-	}
-	slices.Sort(names)
-	return names
-}
+func (s *Series) names(prefix string) []string { return slices.Sorted(s.files.names(prefix)) }
 
 // numbered returns the names of lists or of entries of the ledger, the oldest first.
 func (s *Series) numbered(dir string) []string {
@@ -140,7 +129,7 @@ func (s *Series) numbered(dir string) []string {
 // present returns a fault unless the series knows of an object with its size. It may lack objects that a listing has
 // left out, unless [Series.lookFor] has come first.
 func (s *Series) present(o *Object) error {
-	switch size, there := s.sizes[o.name()]; {
+	switch size, there := s.files.getObject(o); {
 	case !there:
 		return &Fault{s.prefix + o.name(), ErrMissing, nil}
 	case size != o.Size:
@@ -216,13 +205,13 @@ func spoilt(err error) bool { return errors.Is(err, ErrDamaged) || errors.Is(err
 func (s *Series) manifests(ctx context.Context, wanted func(name string) bool) iter.Seq2[*List, error] {
 	return func(yield func(*List, error) bool) {
 		for _, name := range slices.Backward(only(s.numbered(listDir), wanted)) {
-			if _, listed := s.sizes[name]; !listed {
+			if !s.files.has(name) {
 				continue
 			}
 			l, err := s.readList(ctx, name)
 			if s.listed == indexFiles && errors.Is(err, ErrDamaged) {
 				if err = s.ListAll(ctx); err == nil {
-					if _, listed := s.sizes[name]; !listed {
+					if !s.files.has(name) {
 						continue
 					}
 					l, err = s.readList(ctx, name) // The limit of its size has grown.

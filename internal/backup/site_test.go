@@ -78,6 +78,9 @@ func (m *memory) List(_ context.Context, prefix string, within ...destination.Ra
 				all = append(all, destination.Object{Name: name, Size: int64(len(m.files[name]))})
 			}
 		}
+		if len(within) == 1 && within[0].Enough > 0 {
+			all = all[:min(len(all), within[0].Enough)]
+		}
 		if m.end != nil {
 			all = m.end(all)
 		}

@@ -19,7 +19,7 @@ const (
 )
 
 func (s *Series) listLimit() int64 {
-	return min(listSlack+listedBytes*int64(len(s.sizes)), maxListBytes)
+	return min(listSlack+listedBytes*int64(s.files.count), maxListBytes)
 }
 
 // sift takes the files out of the series that only have the name of a list. Each real list has a run of its own, and
@@ -27,12 +27,7 @@ func (s *Series) listLimit() int64 {
 func (s *Series) sift(ctx context.Context, reads *int) error {
 	s.strays = nil
 	names := s.numbered(listDir)
-	hasFiles, lists := map[ID]bool{}, map[ID]int{}
-	for name := range s.sizes {
-		if run, ok := runOf(name); ok {
-			hasFiles[run] = true
-		}
-	}
+	hasFiles, lists := s.files.runs(), map[ID]int{}
 	for _, name := range names {
 		lists[runOfList(name)]++
 	}
@@ -47,7 +42,7 @@ func (s *Series) sift(ctx context.Context, reads *int) error {
 			}
 			*reads--
 		}
-		if delete(s.sizes, name); !errors.Is(err, ErrMissing) {
+		if s.files.remove(name); !errors.Is(err, ErrMissing) {
 			s.strays = append(s.strays, name)
 		}
 	}

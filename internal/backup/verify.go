@@ -96,7 +96,7 @@ func (s *Series) Verify(ctx context.Context, l *List, expect Head, all bool, p *
 		if err := s.listAgain(ctx); err != nil {
 			return nil, &Fault{"the destination", ErrUnread, err}
 		}
-		if _, there := s.sizes[l.name()]; there || s.info().Newest <= l.Number {
+		if s.files.has(l.name()) || s.info().Newest <= l.Number {
 			continue
 		}
 		if !all {
@@ -166,7 +166,7 @@ func (s *Series) verifyRest(ctx context.Context, v *Verified, expect Head) error
 		}
 	}
 	slices.SortFunc(v.Faults, func(a, b *Fault) int { return strings.Compare(a.Name, b.Name) })
-	for _, name := range s.names("") {
+	for name := range s.files.names("") {
 		run, ofRun := runOf(name)
 		known := ofRun && (!v.finished[run] || v.needed[name] || isPart(name)) || strings.HasPrefix(name, initPrefix) ||
 			numberOf(listDir, name) > 0 || numberOf(ledgerDir, name) > 0

@@ -45,9 +45,9 @@ func (w *Watch) Read(ctx context.Context) error {
 	if err := s.look(ctx); err != nil {
 		return err
 	}
-	_, w.left = s.sizes[w.own]
+	w.left = s.files.has(w.own)
 	for _, name := range slices.Backward(s.names(initPrefix)) {
-		if fromHex(make([]byte, len(ID{})), name[len(initPrefix):]) && s.sizes[name] <= maxMarkerBytes {
+		if fromHex(make([]byte, len(ID{})), name[len(initPrefix):]) && s.files.size(name) <= maxMarkerBytes {
 			_, err := s.store.Get(ctx, s.prefix+name, maxMarkerBytes)
 			if err == nil {
 				w.marker = name

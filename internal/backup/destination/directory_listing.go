@@ -31,6 +31,7 @@ func (d *directory) List(ctx context.Context, prefix string, within ...Range) ([
 type walk struct {
 	within  []Range
 	objects []Object
+	last    string // the greatest name among the objects
 }
 
 // addDirectory goes by name, as a bucket does. A listing that has a manifest then has the objects written before it.
@@ -38,18 +39,20 @@ func (w *walk) addDirectory(ctx context.Context, root files.Root, prefix string)
 	if !w.reaches(prefix) {
 		return nil
 	}
-	entries, err := root.StatEntries(path.Clean(prefix), func(name string) bool {
+	wanted := func(name string) bool {
 		progress(ctx)
 		name = prefix + name
-		return w.reaches(name) && checkName(name) == nil && name != "lost+found" && ctx.Err() == nil
-	})
-	if err != nil && !absent(err) {
-		return err
+		return !w.endsBy(name) && w.reaches(name) && checkName(name) == nil && name != "lost+found" && ctx.Err() == nil
 	}
-	for _, info := range entries {
+	for info, err := range root.StatEntries(path.Clean(prefix), wanted) {
+		if absent(err) {
+			break
+		} else if err != nil {
+			return err
+		}
 		name := prefix + info.Name()
 		if info.Mode().IsRegular() && InRanges(w.within, name) {
-			w.objects = append(w.objects, Object{name, info.Size(), info.ModTime()})
+			w.objects, w.last = append(w.objects, Object{name, info.Size(), info.ModTime()}), max(w.last, name)
 		} else if info.IsDir() {
 			if err := w.addDirectory(ctx, root, name+"/"); err != nil {
 				return err
@@ -57,6 +60,13 @@ func (w *walk) addDirectory(ctx context.Context, root files.Root, prefix string)
 		}
 	}
 	return context.Cause(ctx)
+}
+
+// endsBy reports whether the listing has enough objects, all before a name. It cannot simply stop at their number,
+// because the walk comes to "a/b" before "a-b".
+func (w *walk) endsBy(name string) bool {
+	enough := w.within[0].Enough
+	return len(w.within) == 1 && enough > 0 && len(w.objects) >= enough && name > w.last
 }
 
 func (w *walk) reaches(prefix string) bool {

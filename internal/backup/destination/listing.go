@@ -162,6 +162,9 @@ func (b *bucket) listRange(ctx context.Context, prefix string, r Range) (objects
 					objects = append(objects, Object{name, e.Size, e.LastModified})
 				}
 			}
+			if r.Enough > 0 && len(objects) >= r.Enough {
+				p.IsTruncated = false
+			}
 			return nil
 		})
 	})

@@ -9,6 +9,8 @@ import (
 type Range struct {
 	After, Before string
 	Without       []string // directories that are left out, such as "run/", at any depth below the top
+	// Enough, if it is not 0, lets [Store.List] end once it has that many names. It leaves out none before its last.
+	Enough int
 }
 
 // Beginning returns the range of the names that begin with an ASCII text, and are longer.

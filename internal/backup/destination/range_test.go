@@ -1,7 +1,9 @@
 package destination
 
 import (
+	"fmt"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -46,5 +48,49 @@ func TestListingOfRanges(t *testing.T) {
 				t.Errorf("%v at %s: %q, versions %q: %v, %v", within, address, listed, versions, err, unversioned)
 			}
 		}
+	}
+}
+
+// listInPieces returns the names at a store, and how many listings had any.
+func listInPieces(t *testing.T, store Store, enough int) (names []string, pieces int) {
+	for r := (Range{Enough: enough}); ; pieces++ {
+		objects, err := store.List(t.Context(), "", r)
+		if check(t, err); len(objects) == 0 {
+			return names, pieces
+		}
+		for _, o := range objects {
+			names, r.After = append(names, o.Name), o.Name
+		}
+	}
+}
+
+func TestListingOfADirectoryEndsWithEnough(t *testing.T) {
+	store := open(t, t.TempDir())
+	want := strings.Fields("a-b a-c/d a.e a/b/c a/b/d a/c b c/d")
+	for _, name := range want {
+		check(t, store.Put(t.Context(), name, []byte{1}, time.Time{}))
+	}
+	for enough := 1; enough < 4; enough++ {
+		if names, pieces := listInPieces(t, store, enough); !slices.Equal(names, want) || pieces < 2 {
+			t.Errorf("%d at a time: %q in %d pieces", enough, names, pieces)
+		}
+	}
+}
+
+// plant stores many objects without requests, and returns their names in order.
+func plant(t *testing.T, s *s3test.Store, n int) (names []string) {
+	for i := range n {
+		names = append(names, fmt.Sprintf("d/%04d", i))
+		_, err := s.Backend.PutObject(s3test.Bucket, "site/"+names[i], map[string]string{}, strings.NewReader("x"), 1, nil)
+		check(t, err)
+	}
+	return names
+}
+
+func TestListingOfABucketEndsWithEnough(t *testing.T) {
+	s, address := fake(t)
+	want := plant(t, s, 2100)
+	if names, pieces := listInPieces(t, open(t, address), 1001); !slices.Equal(names, want) || pieces != 2 {
+		t.Errorf("%d names in %d pieces", len(names), pieces)
 	}
 }

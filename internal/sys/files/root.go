@@ -3,9 +3,9 @@ package files
 import (
 	"errors"
 	"io/fs"
+	"iter"
 	"os"
 	"slices"
-	"strings"
 )
 
 // Root is the part of [os.Root] that production code needs. On a simulated disk, which has no symbolic links, it only
@@ -17,8 +17,9 @@ type Root interface {
 	Mkdir(name string, perm fs.FileMode) error
 	Remove(name string) error
 	Rename(from, to string) error
-	// StatEntries describes the wanted entries of a directory, sorted by name. It does not examine the others.
-	StatEntries(dir string, wanted func(name string) bool) ([]fs.FileInfo, error)
+	// StatEntries describes the wanted entries of a directory, sorted by name. It asks about each entry when its turn
+	// has come, and does not examine the others. An error ends the sequence.
+	StatEntries(dir string, wanted func(name string) bool) iter.Seq2[fs.FileInfo, error]
 	FS() fs.FS
 	Close() error
 }
@@ -44,46 +45,53 @@ func (r realRoot) OpenFile(name string, flag int, perm fs.FileMode) (File, error
 	return asFile(r.Root.OpenFile(name, flag, perm))
 }
 
-func (r realRoot) StatEntries(dir string, wanted func(string) bool) ([]fs.FileInfo, error) {
-	inside, err := r.OpenRoot(dir)
-	if err != nil {
-		return nil, err
+func (r realRoot) StatEntries(dir string, wanted func(string) bool) iter.Seq2[fs.FileInfo, error] {
+	return func(yield func(fs.FileInfo, error) bool) {
+		inside, err := r.OpenRoot(dir)
+		if err != nil {
+			yield(nil, err)
+			return
+		}
+		defer inside.Close()
+		names, err := readNames(inside)
+		if err != nil {
+			yield(nil, err)
+			return
+		}
+		statWanted(names, wanted, inside.Lstat)(yield)
 	}
-	defer inside.Close()
-	f, err := inside.Open(".")
+}
+
+func readNames(dir *os.Root) ([]string, error) {
+	f, err := dir.Open(".")
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
-	names, err := f.Readdirnames(0)
-	if err != nil {
-		return nil, err
-	}
-	return statWanted(names, wanted, inside.Lstat)
+	return f.Readdirnames(0)
 }
 
-func statWanted(names []string, wanted func(string) bool, stat func(string) (fs.FileInfo, error)) (
-	found []fs.FileInfo, err error) {
-	for _, name := range names {
-		if !wanted(name) {
-			continue
-		}
-		if info, err := stat(name); err == nil {
-			found = append(found, info)
-		} else if !errors.Is(err, fs.ErrNotExist) {
-			return nil, err
+func statWanted(names []string, wanted func(string) bool, stat func(string) (fs.FileInfo, error),
+) iter.Seq2[fs.FileInfo, error] {
+	return func(yield func(fs.FileInfo, error) bool) {
+		slices.Sort(names)
+		for _, name := range names {
+			if !wanted(name) {
+				continue
+			}
+			if info, err := stat(name); !errors.Is(err, fs.ErrNotExist) && (!yield(info, err) || err != nil) {
+				return
+			}
 		}
 	}
-	slices.SortFunc(found, func(a, b fs.FileInfo) int { return strings.Compare(a.Name(), b.Name()) })
-	return found, nil
 }
 
 type simulatedRoot struct{ dirFS }
 
-func (r simulatedRoot) StatEntries(dir string, wanted func(string) bool) ([]fs.FileInfo, error) {
+func (r simulatedRoot) StatEntries(dir string, wanted func(string) bool) iter.Seq2[fs.FileInfo, error] {
 	entries, err := fs.ReadDir(r.dirFS, dir)
 	if err != nil {
-		return nil, err
+		return func(yield func(fs.FileInfo, error) bool) { yield(nil, err) }
 	}
 	var names []string
 	for _, e := range entries {
