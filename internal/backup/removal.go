@@ -77,29 +77,50 @@ func (r *removal) noteDeletion(name string, err error) error {
 	return nil
 }
 
+// deleteBatch is for how many files the versions are listed together. They fit in one page of a listing.
+const deleteBatch = 900
+
 // removeAll deletes files that the series lists, in no particular order, and reports whether all are gone.
 func (r *removal) removeAll(ctx context.Context, names []string) (all bool, err error) {
 	left := only(names, func(name string) bool { return !r.isGone(name) && !r.refused.has(name) })
-	for len(left) > 0 && !(r.untilRefused && r.Refused > r.Locked) {
-		some := left[:min(len(left), smallInFlight)]
+	slices.Sort(left)
+	for len(left) > 0 && !r.hasGivenUp() {
+		some := left[:min(len(left), deleteBatch)]
 		if r.untilRefused && r.Files == 0 {
 			some = some[:1]
 		}
 		left = left[len(some):]
-		_, errs := inParallel(some, func(name string) (_ struct{}, err error) {
-			if !r.dry {
-				err = r.series.store.Delete(ctx, r.series.prefix+name)
-			}
-			return struct{}{}, err
-		})
-		for i, name := range some {
-			err = cmp.Or(err, r.noteDeletion(name, errs[i]))
-		}
-		if err != nil {
+		if err := r.removeBatch(ctx, some); err != nil {
 			return false, err
 		}
 	}
 	return len(only(names, r.isGone)) == len(names), nil
+}
+
+func (r *removal) hasGivenUp() bool { return r.untilRefused && r.Refused > r.Locked }
+
+// removeBatch deletes files whose names are sorted.
+func (r *removal) removeBatch(ctx context.Context, names []string) (err error) {
+	s, remove := r.series, func(context.Context, string) error { return nil }
+	if !r.dry {
+		full := make([]string, len(names))
+		for i, name := range names {
+			full[i] = s.prefix + name
+		}
+		if remove, err = destination.PrepareDeletes(ctx, s.store, full); err != nil {
+			return err
+		}
+	}
+	for some := range slices.Chunk(names, smallInFlight) {
+		_, errs := inParallel(some, func(name string) (struct{}, error) { return struct{}{}, remove(ctx, s.prefix+name) })
+		for i, name := range some {
+			err = cmp.Or(err, r.noteDeletion(name, errs[i]))
+		}
+		if err != nil || r.hasGivenUp() {
+			break
+		}
+	}
+	return err
 }
 
 // removeEach is removeAll for more names than should be in memory at a time.

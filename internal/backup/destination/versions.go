@@ -46,25 +46,13 @@ func (b *bucket) ListVersions(ctx context.Context, prefix string, within ...Rang
 // versions returns the versions and delete markers of the names that begin with prefix. If the store does not list
 // them, the error says whether there can be any.
 func (b *bucket) versions(ctx context.Context, prefix string, r Range) (entries []entry, err error) {
-	shared, after := r.narrow(prefix)
-	query := url.Values{"versions": {""}, "prefix": {b.prefix + shared}}
-	if after != "" {
-		query.Set(b.startParameter(query), b.prefix+after)
-	}
-	err = b.pages(ctx, query, func(p *page) error {
-		if len(p.Contents) > 0 {
-			return b.notS3("it responds to a listing of versions with a listing of objects")
-		}
-		for i := range p.Markers {
-			p.Markers[i].marker = true
-		}
-		entries = append(entries, b.trimPage(p, slices.Concat(p.Versions, p.Markers), r)...)
-		return nil
+	err = b.versionPages(ctx, prefix, r, func(p *page, all []entry) {
+		entries = append(entries, b.trimPage(p, all, r)...)
 	})
-	a := answerOf(err)
-	if a.Code != "AccessDenied" && !a.unsupported() && !errors.Is(err, errNotS3) {
+	if !withholdsVersions(err) {
 		return entries, err
 	}
+	a := answerOf(err)
 	switch keeps, failed := b.keepsVersions(ctx, prefix, a.unsupported()); {
 	case failed != nil:
 		return nil, failed
@@ -80,21 +68,53 @@ func (b *bucket) versions(ctx context.Context, prefix string, r Range) (entries 
 	return nil, err
 }
 
-// keepsVersions reports whether the bucket may keep versions of the names that begin with prefix. It asks the bucket,
-// and if that does not tell, the newest of those objects. lacksListing says that the store cannot list versions at all.
-func (b *bucket) keepsVersions(ctx context.Context, prefix string, lacksListing bool) (bool, error) {
+// versionPages calls fn with each page of a listing of versions, and with its versions and delete markers.
+func (b *bucket) versionPages(ctx context.Context, prefix string, r Range, fn func(*page, []entry)) error {
+	shared, after := r.narrow(prefix)
+	query := url.Values{"versions": {""}, "prefix": {b.prefix + shared}}
+	if after != "" {
+		query.Set(b.startParameter(query), b.prefix+after)
+	}
+	return b.pages(ctx, query, func(p *page) error {
+		if len(p.Contents) > 0 {
+			return b.notS3("it responds to a listing of versions with a listing of objects")
+		}
+		for i := range p.Markers {
+			p.Markers[i].marker = true
+		}
+		fn(p, slices.Concat(p.Versions, p.Markers))
+		return nil
+	})
+}
+
+// withholdsVersions reports whether an error says that the store will not list versions.
+func withholdsVersions(err error) bool {
+	a := answerOf(err)
+	return a.Code == "AccessDenied" || a.unsupported() || errors.Is(err, errNotS3)
+}
+
+// askVersioning asks the bucket whether it keeps versions. lacksListing says that the store cannot list them at all.
+func (b *bucket) askVersioning(ctx context.Context, lacksListing bool) (keeps, known bool, err error) {
 	var versioning struct {
 		XMLName xml.Name `xml:"VersioningConfiguration"`
 		Status  string
 	}
-	_, err := b.request(ctx, http.MethodGet, "", url.Values{"versioning": {""}}, &versioning)
-	switch a := answerOf(err); {
+	_, err = b.request(ctx, http.MethodGet, "", url.Values{"versioning": {""}}, &versioning)
+	a := answerOf(err)
+	switch {
 	case err == nil:
-		return versioning.Status == "Enabled" || versioning.Status == "Suspended", nil
+		return versioning.Status == "Enabled" || versioning.Status == "Suspended", true, nil
 	case a.Code != "AccessDenied" && !lacksCall(err):
-		return false, err
-	case lacksListing || a.unsupported():
-		return false, nil
+		return false, false, err
+	}
+	return false, lacksListing || a.unsupported(), nil
+}
+
+// keepsVersions reports whether the bucket may keep versions of the names that begin with prefix. It asks the bucket,
+// and if that does not tell, the newest of those objects.
+func (b *bucket) keepsVersions(ctx context.Context, prefix string, lacksListing bool) (bool, error) {
+	if keeps, known, err := b.askVersioning(ctx, lacksListing); known || err != nil {
+		return keeps, err
 	}
 	newest := entry{Key: b.prefix + prefix}
 	if checkName(prefix) != nil { // a prefix, not one name
@@ -125,11 +145,19 @@ const markerHeader = "X-Amz-Delete-Marker"
 // Delete deletes each version by its ID. In a versioned bucket, a plain delete would succeed even for a locked object,
 // and would only hide it.
 func (b *bucket) Delete(ctx context.Context, name string) error {
+	return b.deleteVersions(ctx, name, nil)
+}
+
+// deleteVersions is Delete for a name whose versions may be known. It lists them if they are not, and for each retry.
+func (b *bucket) deleteVersions(ctx context.Context, name string, known []entry) error {
 	if err := checkName(name); err != nil {
 		return err
 	}
-	return b.retry(ctx, "deleting", name, func(ctx context.Context) error {
-		entries, err := b.versions(ctx, name, Range{})
+	return b.retry(ctx, "deleting", name, func(ctx context.Context) (err error) {
+		entries := known
+		if known = nil; entries == nil {
+			entries, err = b.versions(ctx, name, Range{})
+		}
 		if errors.Is(err, ErrNoVersions) {
 			entries = []entry{{Key: b.prefix + name}}
 		} else if err != nil {

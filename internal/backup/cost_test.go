@@ -1,0 +1,63 @@
+package backup
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/sealmq/sealmq/internal/backup/destination"
+	"github.com/sealmq/sealmq/internal/backup/destination/s3test"
+	"github.com/sealmq/sealmq/test/testkit"
+)
+
+// countedSite writes to a bucket, and counts the requests.
+type countedSite struct {
+	*site
+	fake     *s3test.Store
+	store    destination.Store
+	requests atomic.Int64
+}
+
+func newCountedSite(t *testing.T, d s3test.Dialect, versioned bool) *countedSite {
+	s := &countedSite{site: newSite(t), fake: s3test.New(t)}
+	if s.fake.Speak(d); versioned {
+		s.fake.Lock(0)
+	}
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		s.requests.Add(1)
+		s.fake.ServeHTTP(w, r)
+	}))
+	t.Cleanup(server.Close)
+	s.store = must(destination.Open("s3://" + s3test.Bucket + "?endpoint=" + server.URL))
+	t.Cleanup(func() { s.store.Close() })
+	must(0, s.store.Put(t.Context(), s.prefix()+initPrefix+ID{}.String(), []byte{1}, time.Time{}))
+	return s
+}
+
+func (s *countedSite) prune(keep Retention) Pruned {
+	ctx := s.t.Context()
+	return must(withAllFiles(s.t, must(Find(ctx, s.store, SignerOf(s.o.Secret)))).Prune(ctx, keep, s.now, false))
+}
+
+func TestPruneListsVersionsForManyFilesAtOnce(t *testing.T) {
+	testkit.NotInShortRace(t)
+	for _, d := range []s3test.Dialect{s3test.Amazon, s3test.Google, s3test.R2} {
+		for _, versioned := range slices.Compact([]bool{false, !d.NoVersions}) {
+			s := newCountedSite(t, d, versioned)
+			s.o.Groups = 12
+			for range 8 {
+				s.onSchedule(s.store, time.Second)
+			}
+			before := len(s.fake.Keys())
+			s.requests.Store(0)
+			p := s.prune(Retention{})
+			others := int(s.requests.Load()) - p.Files
+			if p.Files < 100 || p.Failure != nil || before-len(s.fake.Keys()) != p.Files || others > 40 {
+				t.Errorf("%s, versioned %v: %+v takes %d other requests", d.Name, versioned, p.Removed, others)
+			}
+		}
+	}
+}
