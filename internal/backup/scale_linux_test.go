@@ -158,17 +158,20 @@ var tasks = map[string]func(ctx context.Context, s *Series, key *Key){
 			return nil
 		}))
 	},
-	"prune": func(ctx context.Context, s *Series, _ *Key) { pruneAll(ctx, s, Retention{Keep: 15 * day}) },
-	"thin":  func(ctx context.Context, s *Series, _ *Key) { pruneAll(ctx, s, Retention{15 * day, 5 * time.Minute}) },
+	"prune": func(ctx context.Context, s *Series, _ *Key) { pruneAll(ctx, s, Retention{Keep: 15 * day}, false) },
+	// The first prune with --thin deletes most files. A dry run remembers them just the same.
+	"thin-dry-run": func(ctx context.Context, s *Series, _ *Key) {
+		pruneAll(ctx, s, Retention{15 * day, 5 * time.Minute}, true)
+	},
 }
 
-func pruneAll(ctx context.Context, s *Series, keep Retention) {
+func pruneAll(ctx context.Context, s *Series, keep Retention, dry bool) {
 	must(0, s.ListAll(ctx))
-	p := must(s.Prune(ctx, keep, time.Now(), false))
+	p := must(s.Prune(ctx, keep, time.Now(), dry))
 	if p.Failure != nil || p.Backups == 0 || slices.ContainsFunc(p.Kept, Restorable.Broken) {
 		panic(fmt.Sprintf("%d backups were deleted, and others may be broken: %v", p.Backups, p.Failure))
 	}
-	must(s.RemoveLeftovers(ctx, false, time.Now(), false))
+	must(s.RemoveLeftovers(ctx, false, time.Now(), dry))
 	must(s.FormerSecrets(ctx))
 }
 
