@@ -93,6 +93,7 @@ const (
 	verifiedNewer = 3 // critical
 
 	statusCurrent = 1 // of BackupStatus
+	statusFiles   = 2
 
 	backupsDamage  = 1 // of BackupStatusReply
 	backupsSecrets = 2
@@ -104,6 +105,7 @@ const (
 	backupsReplay  = 8
 	backupsDrill   = 9
 	backupsNewer   = 10
+	backupsFiles   = 11
 )
 
 // These limits keep each backup option within [OptionBytes].
@@ -311,6 +313,25 @@ func (m *BackupStatus) SetCurrent() { m.Options = m.Options.Set(statusCurrent, n
 
 // Current reports whether the request has the option that [BackupStatus.SetCurrent] adds.
 func (m *BackupStatus) Current() bool { return m.Options.has(statusCurrent) }
+
+// SetCountFiles asks the node to count the files of the newest backup. See [BackupStatusReply.SetFiles].
+func (m *BackupStatus) SetCountFiles() { m.Options = m.Options.Set(statusFiles, nil) }
+
+// CountFiles reports whether the request has the option that [BackupStatus.SetCountFiles] adds.
+func (m *BackupStatus) CountFiles() bool { return m.Options.has(statusFiles) }
+
+// SetFiles adds how many files the newest backup has written, and of how many earlier runs it reuses files.
+func (m *BackupStatusReply) SetFiles(written, reusedRuns int64) {
+	m.Options = m.Options.Set(backupsFiles, codec.AppendU64(codec.AppendU64(nil, uint64(written)), uint64(reusedRuns)))
+}
+
+// Files returns the numbers that [BackupStatusReply.SetFiles] added. ok is false if the option is absent.
+func (m *BackupStatusReply) Files() (written, reusedRuns int64, ok bool) {
+	ok = readOption(m.Options, backupsFiles, func(r *codec.Reader) {
+		written, reusedRuns = int64(r.U64()), int64(r.U64())
+	})
+	return written, reusedRuns, ok
+}
 
 // SetToDo adds the to-do list of a restore, which describes what could not be restored automatically.
 func (m *BackupStatusReply) SetToDo(texts []string) {

@@ -20,6 +20,7 @@ type Backups interface {
 	Closed() bool
 	Status() node.BackupStatus
 	Copies(ctx context.Context) int
+	Footprint(ctx context.Context) (backup.Footprint, error)
 	Init(ctx context.Context, destination string, recipients []string) (notes []string, err error)
 	Schedule(ctx context.Context, everyMillis, rateBytes int64) error
 	Ask(ctx context.Context, full bool, rateBytes int64) error
@@ -50,13 +51,21 @@ func handleBackupStatus(r *request, m *wire.BackupStatus) (wire.Message, error) 
 	if err := r.mayOnPattern(wire.ActionStat, ">"); err != nil {
 		return nil, err
 	}
-	current := m.Current()
-	return withBackupStatus(r, func(ctx context.Context, _ Backups) ([]string, error) {
+	current, countFiles := m.Current(), m.CountFiles() && r.hasRole() // The count costs requests to the destination.
+	return r.respondInBackground(func() (wire.Message, error) {
+		ctx, cancel := context.WithTimeout(context.Background(), backupTimeout)
+		defer cancel()
 		if current && r.server.control.CatchUp(ctx) != nil {
 			return nil, refusal(wire.CodeUnavailable,
 				"this node cannot confirm the backup status because it has lost contact with the control group")
 		}
-		return nil, nil
+		reply := backupStatus(ctx, r, nil)
+		if countFiles {
+			if f, err := r.server.o.Backups.Footprint(ctx); err == nil { // The status reports a destination that fails.
+				reply.SetFiles(f.Files, f.Reused)
+			}
+		}
+		return reply, nil
 	})
 }
 

@@ -32,6 +32,10 @@ type Backups struct {
 	// then lack messages that were passed between mailboxes. It is empty if Newest is exact, or if there is no backup.
 	Inexact string
 
+	// NewestFiles is the number of files that Newest has written, and NewestReusedRuns the number of earlier runs whose
+	// files it needs. Only [Client.BackupsWithFiles] sets them. NewestFiles is 0 if they are unknown.
+	NewestFiles, NewestReusedRuns int64
+
 	Damage BackupDamage
 	// Nodes reports which nodes can use the destination. It is empty if the responding node runs version 0.2.0.
 	Nodes []BackupNode
@@ -161,6 +165,9 @@ func backupsOf(r *wire.BackupStatusReply) *Backups {
 	} else if !b.Newest.Time.IsZero() {
 		b.Inexact = exactness.Level.Reason()
 	}
+	if written, reusedRuns, ok := r.Files(); ok {
+		b.NewestFiles, b.NewestReusedRuns = written, reusedRuns
+	}
 	if kit, ok := r.Kit(); ok {
 		b.Kit = BackupKit{transport.TimeOf(kit.MadeMillis), kit.Digest}
 	}
@@ -208,6 +215,16 @@ func (c *Client) Backups(ctx context.Context) (*Backups, error) {
 func (c *Client) CurrentBackups(ctx context.Context) (*Backups, error) {
 	var m wire.BackupStatus
 	m.SetCurrent()
+	b, err := c.sendBackupRequest(ctx, &m)
+	return b, c.t.LacksOn(">", wire.ActionStat, err)
+}
+
+// BackupsWithFiles is like [Client.Backups], but the node also reads the newest manifest at the destination, to set
+// [Backups.NewestFiles]. That remains 0 if the caller is not an operator, if the destination does not answer within a
+// few seconds, or if the node runs version 0.5.0 or earlier.
+func (c *Client) BackupsWithFiles(ctx context.Context) (*Backups, error) {
+	var m wire.BackupStatus
+	m.SetCountFiles()
 	b, err := c.sendBackupRequest(ctx, &m)
 	return b, c.t.LacksOn(">", wire.ActionStat, err)
 }

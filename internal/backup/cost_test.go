@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"math"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -58,6 +59,37 @@ func TestPruneListsVersionsForManyFilesAtOnce(t *testing.T) {
 			if p.Files < 100 || p.Failure != nil || before-len(s.fake.Keys()) != p.Files || others > 40 {
 				t.Errorf("%s, versioned %v: %+v takes %d other requests", d.Name, versioned, p.Removed, others)
 			}
+		}
+	}
+}
+
+// The bucket is as full as it gets, and the last prune was as long ago as the estimate assumes.
+func TestEstimateOfAPrune(t *testing.T) {
+	testkit.NotInShortRace(t)
+	const every = 2 * time.Hour
+	s := newCountedSite(t, s3test.Amazon, false)
+	s.o.Groups = 2
+	s.now = s.now.Add(-DefaultKeep - pruneEvery)
+	var newest *List
+	for range (DefaultKeep + pruneEvery) / every {
+		s.o.Fresh = s.now.Add(time.Second)
+		newest = s.onSchedule(s.memory, every)
+	}
+	for _, keep := range []Retention{{Keep: DefaultKeep}, {DefaultKeep, 3 * every}} {
+		must(s.listAll().Prune(t.Context(), keep, s.now.Add(-pruneEvery), false))
+		for _, key := range s.fake.Keys() {
+			must(s.fake.Backend.DeleteObject(s3test.Bucket, key))
+		}
+		for name, file := range s.files {
+			must(0, s.store.Put(t.Context(), name, file, time.Time{}))
+		}
+		f := must(ReadFootprint(t.Context(), s.store, s.o.Cluster, SignerOf(s.o.Secret), newest.Number))
+		s.requests.Store(0)
+		s.prune(keep)
+		counted, estimate := float64(s.requests.Load()), f.pruneRequests(every, keep)
+		t.Logf("%+v: %.0f requests were counted, and %.0f estimated", keep, counted, estimate)
+		if math.Abs(estimate-counted) > counted/4 {
+			t.Errorf("the estimate for %+v is off by more than a quarter", f)
 		}
 	}
 }

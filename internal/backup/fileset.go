@@ -56,7 +56,8 @@ func (f *fileSet) add(name string, size int64) {
 		return
 	}
 	in, at, found := f.find(&o)
-	all, packed := f.objects[in], packedObject{id: o.ID, sizeLow: uint32(size), sizeHigh: uint16(size >> 32), kind: o.Kind}
+	all := f.objects[in]
+	packed := packedObject{id: o.ID, sizeLow: uint32(size), sizeHigh: uint16(size >> 32), kind: o.Kind}
 	if found {
 		all[at].sizeLow, all[at].sizeHigh = packed.sizeLow, packed.sizeHigh
 		return

@@ -76,7 +76,8 @@ func (r *removal) leftovers(ctx context.Context, over func(ID, destination.Objec
 	atWork := func(o destination.Object) bool {
 		name := strings.TrimPrefix(o.Name, s.prefix)
 		if run, ok := runOf(name); ok {
-			return !s.files.has(name) && !r.dry || !over(run, o) // in a dry run, the series forgets files that are there
+			// In a dry run, the series forgets files that are there.
+			return !s.files.has(name) && !r.dry || !over(run, o)
 		}
 		return numberOf(listDir, name) > 0 && unfinished[runOfList(name)]
 	}

@@ -112,7 +112,9 @@ func (r *removal) removeBatch(ctx context.Context, names []string) (err error) {
 		}
 	}
 	for some := range slices.Chunk(names, smallInFlight) {
-		_, errs := inParallel(some, func(name string) (struct{}, error) { return struct{}{}, remove(ctx, s.prefix+name) })
+		_, errs := inParallel(some, func(name string) (struct{}, error) {
+			return struct{}{}, remove(ctx, s.prefix+name)
+		})
 		for i, name := range some {
 			err = cmp.Or(err, r.noteDeletion(name, errs[i]))
 		}

@@ -79,8 +79,7 @@ func TestRequestsBesideManyOlderBackups(t *testing.T) {
 		}
 	}
 	backUp := func() { s.onSchedule(store, 10*time.Second) }
-	estimate, _ := EstimateRequests(s.o.Groups, 0)
-	count("a scheduled backup", estimate, backUp)
+	count("a scheduled backup", runRequests+GuessFootprint(s.o.Groups, 0).Files, backUp)
 	s.o.Ledger.Entries = [][]byte{{1}}
 	count("an entry of the ledger", 4, func() { must(0, ShipLedger(ctx, store, s.o.Cluster, s.o.Secret, s.o.Ledger)) })
 	s.o.Ledger.Shipped = 1

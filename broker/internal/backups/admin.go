@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/broker/machine"
@@ -58,6 +59,25 @@ func (b *Service) Status() Status {
 		s.Retrying = report.Retrying
 	}
 	return s
+}
+
+// footprintTimeout limits [Service.Footprint], because a status waits for it.
+const footprintTimeout = 3 * time.Second
+
+// Footprint reads the footprint of the newest backup at the destination.
+func (b *Service) Footprint(ctx context.Context) (backup.Footprint, error) {
+	row := b.node.Control().Backups()
+	if row.Destination == "" || row.Newest.TimeMillis == 0 {
+		return backup.Footprint{}, backup.ErrNoBackup
+	}
+	store, err := b.openDestination(row.Destination)
+	if err != nil {
+		return backup.Footprint{}, err
+	}
+	defer store.Close()
+	ctx, cancel := context.WithTimeout(ctx, footprintTimeout)
+	defer cancel()
+	return backup.ReadFootprint(ctx, store, b.o.Cluster, backup.SignerOf(row.Secret), row.Newest.Number)
 }
 
 // newSecret returns 32 random bytes.

@@ -81,7 +81,8 @@ func TestListingOfADirectoryEndsWithEnough(t *testing.T) {
 func plant(t *testing.T, s *s3test.Store, n int) (names []string) {
 	for i := range n {
 		names = append(names, fmt.Sprintf("d/%04d", i))
-		_, err := s.Backend.PutObject(s3test.Bucket, "site/"+names[i], map[string]string{}, strings.NewReader("x"), 1, nil)
+		key := "site/" + names[i]
+		_, err := s.Backend.PutObject(s3test.Bucket, key, map[string]string{}, strings.NewReader("x"), 1, nil)
 		check(t, err)
 	}
 	return names

@@ -3,6 +3,7 @@ package backup
 import (
 	"cmp"
 	"context"
+	"fmt"
 
 	"github.com/spf13/cobra"
 
@@ -45,7 +46,8 @@ func newPrune(a *cli.App) *cobra.Command {
 	p := &pruner{App: a}
 	c := &cobra.Command{Use: "prune", Short: "Delete backups that are past their retention period", Long: pruneHelp,
 		Args: cobra.NoArgs, Annotations: map[string]string{deletes: "yes"}}
-	c.Flags().StringVar(&p.keep, "keep", "15d", "retention period: keep the backups that are younger than `TIME`")
+	c.Flags().StringVar(&p.keep, "keep", fmt.Sprintf("%.0fd", backup.DefaultKeep.Hours()/24),
+		"retention period: keep the backups that are younger than `TIME`")
 	c.Flags().StringVar(&p.thin, "thin", "off", "of the backups older than a day, keep only one per `TIME`, such as 5m")
 	c.Flags().BoolVar(&p.dry, "dry-run", false, "only show what would be deleted")
 	c.Flags().StringVar(&p.former, "former-signer", "", "delete all backups of the former signer `KEY` instead")

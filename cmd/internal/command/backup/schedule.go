@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -10,6 +11,7 @@ import (
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/internal/backup"
+	"github.com/sealmq/sealmq/internal/human"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/parse"
@@ -22,11 +24,8 @@ after a failover. Settings that you omit are unchanged.
 The command prints the requests and uploads to expect in 30 days. It estimates them from
 the newest backup, so run it again, without flags, once the schedule is under way.`
 
-const (
-	month = 30 * 24 * time.Hour
-	// thinBelow is the interval below which the command advises thinning.
-	thinBelow = 5 * time.Minute
-)
+// advisedThin is the period that the command advises for thinning, if the interval is shorter.
+const advisedThin = 5 * time.Minute
 
 // scheduler has the flags of "backup schedule".
 type scheduler struct {
@@ -65,14 +64,15 @@ func (s *scheduler) run(ctx context.Context, c *client.Client, _ []string) error
 	if b.Schedule.Every == 0 {
 		return s.Out.Document(d)
 	}
-	if status, err := admin.New(c).Status(ctx); err == nil {
-		d.Month = estimateMonth(b, len(status.Groups))
+	var more string
+	if m, unthinned, err := s.estimateMonth(ctx, c, b.Schedule.Every); err == nil {
+		d.Month, more = m, fmt.Sprintf(" and raises the requests to about %s", human.Count(unthinned))
 	} else {
 		s.Out.Say("the cost of the schedule cannot be estimated now: %v", err)
 	}
 	err = s.Out.Document(d)
-	if b.Schedule.Every < thinBelow {
-		s.Out.Say("prune keeps all of these backups, unless you add this to its job: --thin 5m")
+	if b.Schedule.Every < advisedThin {
+		s.Out.Say("prune keeps all of these backups%s, unless you add this to its job: --thin 5m", more)
 	}
 	return err
 }
@@ -91,9 +91,15 @@ func (s *scheduler) changeSchedule(ctx context.Context, c *client.Client) (*clie
 	return admin.New(c).ScheduleBackups(ctx, s.wanted)
 }
 
-// estimateMonth assumes that every backup uploads as much as the newest. groups includes the control group.
-func estimateMonth(b *client.Backups, groups int) *api.BackupMonth {
-	m := &api.BackupMonth{Backups: int64(month / b.Schedule.Every), Basis: api.BasisIncremental}
+// estimateMonth assumes that every backup is like the newest, and that prune thins as advised. It also returns the
+// requests if prune does not thin.
+func (s *scheduler) estimateMonth(ctx context.Context, c *client.Client, every time.Duration) (
+	m *api.BackupMonth, unthinned int64, err error) {
+	b, err := admin.New(c).BackupsWithFiles(ctx)
+	if err != nil {
+		return nil, 0, err
+	}
+	m = &api.BackupMonth{Backups: int64(backup.Month / every), Basis: api.BasisIncremental}
 	upload := b.Newest.Shipped
 	if b.Newest.Time.IsZero() {
 		m.Basis = api.BasisNone
@@ -101,8 +107,19 @@ func estimateMonth(b *client.Backups, groups int) *api.BackupMonth {
 	} else if upload == b.Newest.Bytes {
 		m.Basis = api.BasisFull
 	}
-	write, prune := backup.EstimateRequests(groups, upload)
-	m.Requests = m.Backups*(write+prune) + int64(b.Members)*backup.EstimateWatchRequests(month)
+	f := backup.Footprint{Files: b.NewestFiles, Reused: b.NewestReusedRuns}
+	if f.Files == 0 {
+		status, err := admin.New(c).Status(ctx)
+		if err != nil {
+			return nil, 0, err
+		}
+		f = backup.GuessFootprint(len(status.Groups), upload)
+		if m.Basis != api.BasisNone {
+			s.Out.Say("the node has not counted the files of the newest backup. With ordering keys or delays, expect " +
+				"more requests than estimated")
+		}
+	}
+	m.Requests = f.EstimateRequests(b.Members, every, backup.Retention{Keep: backup.DefaultKeep, Thin: advisedThin})
 	m.Bytes = m.Backups * upload
-	return m
+	return m, f.EstimateRequests(b.Members, every, backup.Retention{Keep: backup.DefaultKeep}), nil
 }
