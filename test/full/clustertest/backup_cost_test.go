@@ -29,7 +29,7 @@ func TestMonthlyEstimateIsWithinAQuarter(t *testing.T) {
 }
 
 func testEstimate(t *testing.T, option func() client.SendOption) {
-	const every, backlog, backups = 10 * time.Second, 50_000, 6
+	const every, backlog, backups = 10 * time.Second, 100_000, 6
 	ctx, s := t.Context(), newBucketSite(t)
 	s.Create("box")
 	sender := s.Owner.Sender("box")
