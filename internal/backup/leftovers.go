@@ -83,8 +83,7 @@ func (r *removal) leftovers(ctx context.Context, over func(ID, destination.Objec
 	}
 	// A run finds leftovers by their parts, so none that begins after those are gone builds on any. One that began
 	// before shows in the second listing, or misses the rings before it writes its list.
-	rings := only(names, func(name string) bool { return strings.Contains(name, "/ring-") })
-	for _, step := range [][]string{only(names, isPart), rings} {
+	for _, step := range [][]string{only(names, isPart), only(names, isRing)} {
 		for objects, err := range listInBatches(ctx, s.store, s.prefix, destination.Range{}) {
 			if err != nil {
 				return 0, &Fault{"the destination", ErrUnread, err}

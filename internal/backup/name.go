@@ -117,6 +117,8 @@ func partName(run ID, n int) string { return fmt.Sprintf("%s%s/part-%d", runDir,
 
 func isPart(name string) bool { return strings.Contains(name, "/part-") }
 
+func isRing(name string) bool { return strings.Contains(name, "/ring-") }
+
 // Head is the position of a destination.
 type Head = position.Head
 

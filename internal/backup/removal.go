@@ -63,7 +63,11 @@ func (r *removal) noteDeletion(name string, err error) error {
 	case err == nil:
 		r.Files, r.Bytes = r.Files+1, r.Bytes+size
 		r.gone.add(name, size)
-		r.series.noteAbsent(name)
+		if strings.HasPrefix(name, runDir) && !isRing(name) { // Nothing looks for these millions of files again.
+			r.series.files.remove(name)
+		} else {
+			r.series.noteAbsent(name)
+		}
 		return nil
 	case errors.Is(err, destination.ErrLocked):
 		r.Locked++
