@@ -64,7 +64,7 @@ backups:
   enabled: false
   verifySchedule: "0 2 * * *"
   pruneSchedule: "0 5,17 * * *" # Mailbox secrets expire after 6 days, and must be gone after 7.
-  memory: 1Gi # the limit of each job, which needs about that much per million files
+  memory: 1Gi # the limit of each job; see "Requests and memory" in docs/reference/backups.md
   pruneOptions: [] # such as [--keep, 30d]
   nodeSelector: {}
   tolerations: []
