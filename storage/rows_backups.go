@@ -51,15 +51,18 @@ type Backups struct {
 
 	Drill      BackupDrill
 	Comparison BackupComparison
-	Newer      NewerBackup
+	Newer      []NewerBackup // at most [NewerBackups], the oldest first
 }
 
 // BackupDrill is the newest restore drill that an operator has reported.
 type BackupDrill struct {
-	AtMillis int64  // 0 if there is none
-	Backup   uint64 // 0 if a failed drill was to read the newest backup
+	AtMillis int64 // 0 if there is none
+	Backup   uint64
 	Failed   bool
 }
+
+// NewerBackups is how many a row keeps. Each recovery can add one.
+const NewerBackups = 16
 
 // BackupComparison says whether a recovered cluster has yet to look for a [NewerBackup].
 type BackupComparison struct {
@@ -68,7 +71,7 @@ type BackupComparison struct {
 	Failure string // of the last attempt
 }
 
-// NewerBackup is a backup with entries that some groups have lost in a recovery. It is zero if none is known.
+// NewerBackup is a backup with entries that some groups have lost in a recovery.
 type NewerBackup struct {
 	Number uint64
 	Run    [16]byte // begins with the backup's time
@@ -111,7 +114,7 @@ const findingsBackups = 6
 
 // HasFindings reports whether the row uses fields that require feature level 7.
 func (b *Backups) HasFindings() bool {
-	return b.Drill != BackupDrill{} || b.Comparison != BackupComparison{} || b.Newer != NewerBackup{}
+	return b.Drill != BackupDrill{} || b.Comparison != BackupComparison{} || len(b.Newer) > 0
 }
 
 // HasExactness reports whether the row uses the field that requires feature level 6.
@@ -236,8 +239,11 @@ func (b *Backups) appendFindings(dst []byte) []byte {
 		}
 	}
 	dst = appendInts(append(dst, flags), b.Drill.AtMillis, int64(b.Drill.Backup), int64(b.Comparison.From))
-	dst = codec.AppendUvarint(codec.AppendBytes(dst, []byte(b.Comparison.Failure)), b.Newer.Number)
-	return codec.AppendU64(append(dst, b.Newer.Run[:]...), uint64(b.Newer.Groups))
+	dst = append(codec.AppendBytes(dst, []byte(b.Comparison.Failure)), byte(len(b.Newer)))
+	for _, n := range b.Newer {
+		dst = codec.AppendU64(append(codec.AppendUvarint(dst, n.Number), n.Run[:]...), uint64(n.Groups))
+	}
+	return dst
 }
 
 func (b *Backups) readFindings(r *codec.Reader) {
@@ -245,7 +251,9 @@ func (b *Backups) readFindings(r *codec.Reader) {
 	b.Replay.Due = flags&replayDue != 0
 	b.Drill = BackupDrill{int64(r.Uvarint()), r.Uvarint(), flags&drillFailed != 0}
 	b.Comparison = BackupComparison{flags&comparisonDue != 0, r.Uvarint(), string(r.Bytes(r.Len()))}
-	b.Newer = NewerBackup{r.Uvarint(), r.Array16(), GroupSet(r.U64())}
+	for range r.Length(NewerBackups) {
+		b.Newer = append(b.Newer, NewerBackup{r.Uvarint(), r.Array16(), GroupSet(r.U64())})
+	}
 }
 
 // Decode reads what Append wrote.
@@ -352,8 +360,8 @@ func (r Reader) HasPoint(point [16]byte) (bool, error) {
 	return err == nil, ignoreNotFound(err)
 }
 
-// LacksPoint reports whether the group has never come to a backup point. If it has only later points, it has forgotten
-// that one.
+// LacksPoint reports whether the group has never come to a backup point. If it has only later points, it is taken to
+// have forgotten that one.
 func (r Reader) LacksPoint(point [16]byte) (lacks bool, err error) {
 	if has, err := r.HasPoint(point); has || err != nil {
 		return false, err

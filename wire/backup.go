@@ -214,7 +214,7 @@ func failureIn(o Options, number uint8) (failure string) {
 // BackupDrill is the newest restore drill that an operator has reported.
 type BackupDrill struct {
 	AtMillis int64
-	Backup   uint64 // 0 if a failed drill was to read the newest backup
+	Backup   uint64
 	Failed   bool
 }
 
@@ -234,26 +234,31 @@ func (m *BackupStatusReply) Drill() (d BackupDrill, ok bool) {
 
 // NewerBackup describes a backup with entries that some groups have lost in a recovery.
 type NewerBackup struct {
-	Number           uint64 // 0 if none is known
+	Number           uint64
 	TimeMillis       int64  // its recovery point
 	SecretsEndMillis int64  // when its mailbox secrets expire
 	Groups           uint64 // bit N stands for group N
-	Failure          string // why not all groups have been compared with the backups yet
 }
 
-// SetNewer adds a backup that is newer than a recovered group, or the reason why there may be one.
-func (m *BackupStatusReply) SetNewer(n NewerBackup) {
-	value := codec.AppendU64(codec.AppendU64(nil, n.Number), uint64(n.TimeMillis))
-	value = codec.AppendU64(codec.AppendU64(value, uint64(n.SecretsEndMillis)), n.Groups)
-	m.Options = m.Options.Set(backupsNewer, appendString(value, n.Failure))
+// SetNewer adds the backups that are newer than recovered groups. failure says why there may be more, or is empty.
+func (m *BackupStatusReply) SetNewer(all []NewerBackup, failure string) {
+	value := codec.AppendUvarint(nil, uint64(len(all)))
+	for _, n := range all {
+		value = codec.AppendU64(codec.AppendU64(value, n.Number), uint64(n.TimeMillis))
+		value = codec.AppendU64(codec.AppendU64(value, uint64(n.SecretsEndMillis)), n.Groups)
+	}
+	m.Options = m.Options.Set(backupsNewer, appendString(value, failure))
 }
 
-// Newer returns the backup that [BackupStatusReply.SetNewer] added. ok is false if there is none.
-func (m *BackupStatusReply) Newer() (n NewerBackup, ok bool) {
+// Newer returns what [BackupStatusReply.SetNewer] added. ok is false if the option is absent.
+func (m *BackupStatusReply) Newer() (all []NewerBackup, failure string, ok bool) {
 	ok = readOption(m.Options, backupsNewer, func(r *codec.Reader) {
-		n = NewerBackup{r.U64(), int64(r.U64()), int64(r.U64()), r.U64(), readText(r, "failure")}
+		all = readList(r, nil, backupTexts, 32, func(r *codec.Reader, n *NewerBackup) {
+			*n = NewerBackup{r.U64(), int64(r.U64()), int64(r.U64()), r.U64()}
+		})
+		failure = readText(r, "failure")
 	})
-	return n, ok
+	return all, failure, ok
 }
 
 // DismissNewer makes the request end the report of [BackupStatusReply.SetNewer].

@@ -100,9 +100,9 @@ type Point struct {
 	ID [16]byte // starts with a time: u64, Unix milliseconds
 }
 
-// pointMillis is how long a group remembers a point. After a longer time without a backup, the next one ships all
+// PointMillis is how long a group remembers a point. After a longer time without a backup, the next one ships all
 // bodies.
-const pointMillis = 40 * dayMillis
+const PointMillis = 40 * dayMillis
 
 // Append appends the command to an entry.
 func (c *Point) Append(dst []byte) []byte {
@@ -148,7 +148,7 @@ func (c *PointAfter) decode(r *codec.Reader, n *names) {
 	c.BackupMillis = int64(r.U64())
 }
 
-// recordPoint stores a backup point, and forgets only the points that are older than pointMillis.
+// recordPoint stores a backup point, and forgets only the points that are older than PointMillis.
 func (b *base) recordPoint(c *Point, _ rules) { b.putPoint(c, 0) }
 
 // recordPointAfter stores a backup point, and also forgets the points from well before the command's finished backup.
@@ -157,13 +157,13 @@ func (b *base) recordPointAfter(c *PointAfter, _ rules) {
 }
 
 // putPoint stores a backup point unless it is known, and forgets the points before keepFromMillis or older than
-// pointMillis. If neither store has applied the entry yet, it requests a snapshot of the rows at that entry.
+// PointMillis. If neither store has applied the entry yet, it requests a snapshot of the rows at that entry.
 func (b *base) putPoint(c *Point, keepFromMillis int64) {
 	if has, err := b.reader.HasPoint(c.ID); b.recordError(err) || has {
 		return
 	}
 	var before [16]byte
-	binary.BigEndian.PutUint64(before[:], uint64(max(b.confirmedMillis()-pointMillis, keepFromMillis, 0)))
+	binary.BigEndian.PutUint64(before[:], uint64(max(b.confirmedMillis()-PointMillis, keepFromMillis, 0)))
 	b.batch.PutPoint(c.ID, before)
 	b.barrier = true
 	if b.isNewToBothStores() {

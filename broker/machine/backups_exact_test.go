@@ -2,6 +2,7 @@ package machine
 
 import (
 	"encoding/binary"
+	"slices"
 	"testing"
 
 	"github.com/sealmq/sealmq/internal/audit"
@@ -77,12 +78,12 @@ func TestComparisonAfterARecoveryNeedsItsLevel(t *testing.T) {
 		t.Errorf("below the level: %+v", got)
 	}
 	h.apply(&Raise{LevelBackupFindings})
-	row.Newer = storage.NewerBackup{Number: 3, Run: [16]byte{4}, Groups: 6}
+	row.Newer = []storage.NewerBackup{{Number: 3, Run: [16]byte{4}, Groups: 6}, {Number: 4, Groups: 1}}
 	h.apply(&BackupsPut{Row: row})
 	h.apply(&Audit{Act: audit.Act{Kind: audit.Recover}})
 	got, err := h.c.reader.Backups()
 	if err != nil || got.Comparison != (storage.BackupComparison{Due: true, From: 4}) || got.Replay.Due ||
-		got.Drill != row.Drill || got.Newer != row.Newer {
+		got.Drill != row.Drill || !slices.Equal(got.Newer, row.Newer) {
 		t.Errorf("the row is %+v: %v", got, err)
 	}
 	if got.Run.Node != "" || got.AskedMillis <= got.StartedMillis || got.AskedRateBytes != running.RateBytes {

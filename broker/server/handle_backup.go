@@ -165,7 +165,7 @@ func handleBackupVerified(r *request, m *wire.BackupVerified) (wire.Message, err
 			return nil, r.runAudited(act, func() error { return b.NoteDone(ctx, texts) })
 		}
 		if m.DismissesNewer() {
-			act := r.newAuditEvent(audit.BackupTask, "", "dismissed_backup=%d", b.Status().Newer.Number)
+			act := r.newAuditEvent(audit.BackupTask, "", "dismissed_backups=%d", len(b.Status().Newer))
 			return nil, r.runAudited(act, func() error { return b.DismissNewer(ctx) })
 		}
 		return nil, refusal(wire.CodeBadRequest, "the request specifies no backup, recovery kit or completed task")
@@ -310,8 +310,8 @@ func addBackupOptions(r *request, reply *wire.BackupStatusReply, s *node.BackupS
 	if s.Drill.AtMillis != 0 {
 		reply.SetDrill(wire.BackupDrill(s.Drill))
 	}
-	if s.Newer.Number != 0 || s.Comparison.Failure != "" {
-		reply.SetNewer(describeNewerBackup(r, s))
+	if len(s.Newer) > 0 || s.Comparison.Failure != "" {
+		reply.SetNewer(describeNewerBackups(s.Newer), redactFailure(r, s.Comparison.Failure))
 	}
 	if s.KitMillis != 0 {
 		reply.SetKit(wire.BackupKit{MadeMillis: s.KitMillis, Digest: s.KitDigest})
@@ -321,17 +321,16 @@ func addBackupOptions(r *request, reply *wire.BackupStatusReply, s *node.BackupS
 	}
 }
 
-// describeNewerBackup returns what a recovered cluster knows of a backup that has more than it does.
-func describeNewerBackup(r *request, s *node.BackupStatus) wire.NewerBackup {
-	newer := wire.NewerBackup{
-		Number: s.Newer.Number, Groups: uint64(s.Newer.Groups), Failure: redactFailure(r, s.Comparison.Failure),
+// describeNewerBackups adds their times to the backups that have more than a recovered cluster.
+func describeNewerBackups(all []storage.NewerBackup) (described []wire.NewerBackup) {
+	for _, n := range all {
+		made := backup.ID(n.Run).Time()
+		described = append(described, wire.NewerBackup{
+			Number: n.Number, TimeMillis: made.UnixMilli(), SecretsEndMillis: made.Add(backup.SecretsLife).UnixMilli(),
+			Groups: uint64(n.Groups),
+		})
 	}
-	if newer.Number != 0 {
-		made := backup.ID(s.Newer.Run).Time()
-		newer.TimeMillis = made.UnixMilli()
-		newer.SecretsEndMillis = made.Add(backup.SecretsLife).UnixMilli()
-	}
-	return newer
+	return described
 }
 
 // redactFailure returns an error of the destination as the caller may see it.

@@ -44,9 +44,11 @@ type Backups struct {
 	OldestSecrets time.Time
 	Kit           BackupKit   // the newest recovery kit that was reported with [Client.NoteKit]
 	Drill         BackupDrill // the newest drill that was reported at feature level 7
-	// Newer is a backup with entries that "sealmq recover" has lost. It needs feature level 7, and remains until the
-	// backup is pruned or [Client.DismissNewerBackup] is called.
-	Newer NewerBackup
+	// Newer lists the backups with entries that "sealmq recover" has lost. It needs feature level 7. Each remains until
+	// it is pruned, or [Client.DismissNewerBackups] is called.
+	Newer []NewerBackup
+	// Uncompared is why a recovered cluster cannot tell whether Newer is complete. It is usually empty.
+	Uncompared string
 
 	// LedgerEntries counts the erasures, blocks and removed grants that a restore must not undo. LedgerShipped counts
 	// how many of them have been written to the destination.
@@ -115,21 +117,20 @@ type BackupKit struct {
 // BackupDrill is the result of a restore drill. Time is zero if there is none.
 type BackupDrill struct {
 	Time   time.Time
-	Backup uint64 // 0 if a failed drill was to read the newest backup
+	Backup uint64
 	Failed bool
 }
 
-// NewerBackup is a backup that is newer than some recovered groups. Number is 0 if none is known.
+// NewerBackup is a backup that is newer than some recovered groups.
 type NewerBackup struct {
 	Number        uint64
 	Time          time.Time // its recovery point
 	SecretsExpire time.Time
 	Groups        []int
-	Failure       string // why not all groups have been compared with the backups yet; usually empty
 }
 
 func newerBackupOf(n wire.NewerBackup) NewerBackup {
-	newer := NewerBackup{n.Number, transport.TimeOf(n.TimeMillis), transport.TimeOf(n.SecretsEndMillis), nil, n.Failure}
+	newer := NewerBackup{n.Number, transport.TimeOf(n.TimeMillis), transport.TimeOf(n.SecretsEndMillis), nil}
 	for rest := n.Groups; rest != 0; rest &= rest - 1 {
 		newer.Groups = append(newer.Groups, bits.TrailingZeros64(rest))
 	}
@@ -174,8 +175,11 @@ func backupsOf(r *wire.BackupStatusReply) *Backups {
 	if d, ok := r.Drill(); ok {
 		b.Drill = BackupDrill{transport.TimeOf(d.AtMillis), d.Backup, d.Failed}
 	}
-	if newer, ok := r.Newer(); ok {
-		b.Newer = newerBackupOf(newer)
+	if all, failure, ok := r.Newer(); ok {
+		b.Uncompared = failure
+		for _, newer := range all {
+			b.Newer = append(b.Newer, newerBackupOf(newer))
+		}
 	}
 	if texts, ok := r.ToDo(); ok {
 		b.ToDo = texts
@@ -351,8 +355,8 @@ func (c *Client) NoteDone(ctx context.Context, texts ...string) (*Backups, error
 	return c.sendBackupRequest(ctx, &m)
 }
 
-// DismissNewerBackup clears [Backups.Newer]. The backup itself stays.
-func (c *Client) DismissNewerBackup(ctx context.Context) (*Backups, error) {
+// DismissNewerBackups clears [Backups.Newer] and [Backups.Uncompared]. The backups themselves stay.
+func (c *Client) DismissNewerBackups(ctx context.Context) (*Backups, error) {
 	var m wire.BackupVerified
 	m.DismissNewer()
 	return c.sendBackupRequest(ctx, &m)

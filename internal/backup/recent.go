@@ -12,29 +12,45 @@ import (
 // This file has what it takes to compare a recovered cluster with its backups, at a cost that does not depend on their
 // number.
 
-// Recent yields the intact manifests that have the number from or a higher one, the newest first. It ends with the
-// first error.
+// Recent yields the intact manifests that have the number from or a higher one, the newest first. If the last of them
+// is partial, it goes on to the first that is not. It ends with the first error.
 func Recent(ctx context.Context, store destination.Store, cluster [16]byte, signer Signer, from uint64,
 ) iter.Seq2[*List, error] {
 	return func(yield func(*List, error) bool) {
-		s := newSeries(store, cluster, signer)
-		err := s.look(ctx)
-		var lists []destination.Object
-		if err == nil {
-			lists, err = listToEnd(ctx, store, s.prefix, s.listsFrom(from))
-		}
-		if err != nil {
-			yield(nil, err)
-			return
-		}
-		s.note(lists...)
-		s.listed = indexFiles
-		for l, err := range s.Before(ctx, time.Time{}) {
-			if !spoilt(err) && (!yield(l, err) || err != nil) {
+		s, isPartial := newSeries(store, cluster, signer), false
+		newer := s.listsFrom(from)
+		older := destination.Range{After: s.inDir(listDir).After, Before: newer.After}
+		for i, r := range []destination.Range{newer, older} {
+			if i > 0 && !isPartial {
 				return
+			}
+			for l, err := range s.manifestsIn(ctx, r) {
+				if spoilt(err) {
+					continue
+				} else if !yield(l, err) || err != nil {
+					return
+				}
+				if isPartial = len(l.OlderGroups()) > 0; i > 0 && !isPartial {
+					return
+				}
 			}
 		}
 	}
+}
+
+// manifestsIn is [Series.manifests] for a range, which it lists anew.
+func (s *Series) manifestsIn(ctx context.Context, r destination.Range) iter.Seq2[*List, error] {
+	var lists []destination.Object
+	err := s.look(ctx)
+	if err == nil {
+		lists, err = listToEnd(ctx, s.store, s.prefix, r)
+	}
+	if err != nil {
+		return func(yield func(*List, error) bool) { yield(nil, err) }
+	}
+	s.note(lists...)
+	s.listed = indexFiles
+	return s.Before(ctx, time.Time{})
 }
 
 // IsGone reports whether a destination that is set up for a signer no longer has the manifest of a backup.

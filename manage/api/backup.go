@@ -111,7 +111,7 @@ type BackupStatus struct {
 	Damage             *BackupDamage    `json:"damage"`
 	Nodes              []BackupNode     `json:"nodes"`
 	Drill              *BackupDrillNote `json:"drill,omitempty"` // the newest
-	Newer              *NewerBackup     `json:"newer_backup,omitempty"`
+	Newer              []NewerBackup    `json:"newer_backups,omitempty"`
 	Warnings           []string         `json:"warnings,omitempty"` // the ids of further findings, which do not change OK
 	members            int
 	findings, warnings []doctor.Finding
@@ -125,7 +125,10 @@ func BackupStatusOf(b *client.Backups, now time.Time) *BackupStatus {
 		Rate: b.Schedule.Rate, Next: Time(b.Next), Failure: b.Failure, Newest: BackupSummaryOf(b.Newest, now),
 		Unshipped: b.LedgerEntries - b.LedgerShipped, Restored: Time(b.Restored), Closed: b.Closed, Copies: b.Copies,
 		members: b.Members, findings: doctor.Backups(b, now), Troubles: []string{}, Nodes: []BackupNode{},
-		Inexact: b.Inexact, Retrying: b.Retrying, Newer: NewerBackupOf(b.Newer), warnings: doctor.BackupWarnings(b),
+		Inexact: b.Inexact, Retrying: b.Retrying, warnings: doctor.BackupWarnings(b),
+	}
+	for _, newer := range b.Newer {
+		d.Newer = append(d.Newer, NewerBackupOf(newer))
 	}
 	for _, f := range d.warnings {
 		d.Warnings = slices.Compact(append(d.Warnings, f.ID))
@@ -276,7 +279,7 @@ type BackupDamage struct {
 // BackupDrillNote is the cluster's record of a restore drill.
 type BackupDrillNote struct {
 	Time   Time   `json:"time"`
-	Backup uint64 `json:"backup,string"` // 0 if a failed drill was to read the newest backup
+	Backup uint64 `json:"backup,string"`
 	Passed bool   `json:"passed"`
 }
 
@@ -295,12 +298,9 @@ type NewerBackup struct {
 	Groups        []int  `json:"groups"`
 }
 
-// NewerBackupOf describes a newer backup, and returns nil if none is known.
-func NewerBackupOf(n admin.NewerBackup) *NewerBackup {
-	if n.Number == 0 {
-		return nil
-	}
-	return &NewerBackup{n.Number, Time(n.Time), Time(n.SecretsExpire), n.Groups}
+// NewerBackupOf describes a newer backup.
+func NewerBackupOf(n admin.NewerBackup) NewerBackup {
+	return NewerBackup{n.Number, Time(n.Time), Time(n.SecretsExpire), n.Groups}
 }
 
 // BackupNode reports whether one node can use the destination.

@@ -67,19 +67,19 @@ func DescribeNewerBackup(n admin.NewerBackup) (evidence, next string) {
 	return evidence, next
 }
 
-// checkNewerBackup reports a backup that has more than a recovered group, or that there may be one.
+// checkNewerBackup reports each backup that has more than a recovered group, or that there may be one.
 func (d *diagnosis) checkNewerBackup() {
 	b := d.Status.Backups
 	if b == nil {
 		return
 	}
 	const dismiss = "sealmq backup dismiss " + NewerBackupID
-	if b.Newer.Number != 0 {
-		evidence, next := DescribeNewerBackup(b.Newer)
+	for _, newer := range b.Newer {
+		evidence, next := DescribeNewerBackup(newer)
 		d.add(newerBackup, "", "%s", evidence).advise("%s. When you have what you need: %s", next, dismiss)
 	}
-	if b.Newer.Failure != "" {
-		d.add(newerBackup, "", "the recovered cluster could not be compared with its backups: %s", b.Newer.Failure).
+	if b.Uncompared != "" {
+		d.add(newerBackup, "", "the recovered cluster could not be compared with its backups: %s", b.Uncompared).
 			advise("stop the prune job and remove that cause, and the nodes try again. To give up: %s", dismiss)
 	}
 }
@@ -87,8 +87,8 @@ func (d *diagnosis) checkNewerBackup() {
 // checkDrill reports that the newest restore drill has failed.
 func (d *diagnosis) checkDrill() {
 	if b := d.Status.Backups; b != nil && b.Drill.Failed {
-		d.add(drillFailed, "", "a restore drill failed at %s, and none has passed since",
-			formatTime(b.Drill.Time.UnixMilli())).
+		d.add(drillFailed, "", "a restore drill failed at %s, and none has passed since with backup %d or a later one",
+			formatTime(b.Drill.Time.UnixMilli()), b.Drill.Backup).
 			advise("see the error and fix its cause, until this passes: sealmq backup drill --kit FILE --key FILE")
 	}
 }

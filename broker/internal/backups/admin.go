@@ -194,17 +194,27 @@ func (b *Service) NoteDrill(ctx context.Context, number uint64, failed bool) err
 	if control.Level() < machine.LevelBackupFindings || control.Backups().Destination == "" {
 		return nil
 	}
-	return b.updateRow(ctx, func(row *storage.Backups) error {
-		row.Drill = storage.BackupDrill{AtMillis: b.node.NowMillis(), Backup: number, Failed: failed}
-		return nil
+	return b.updateConfiguredRow(ctx, func(row *storage.Backups) {
+		recordDrill(row, storage.BackupDrill{AtMillis: b.node.NowMillis(), Backup: number, Failed: failed})
 	})
 }
 
-// DismissNewer forgets the backup that is newer than a recovered group, and stops looking for one.
+// recordDrill records a drill, unless one of a later backup has failed. A failure without a number concerns the newest
+// backup.
+func recordDrill(row *storage.Backups, drill storage.BackupDrill) {
+	if drill.Failed && (drill.Backup == 0 || drill.Backup > row.Newest.Number) {
+		drill.Backup = row.Newest.Number
+	}
+	if !row.Drill.Failed || drill.Backup >= row.Drill.Backup {
+		row.Drill = drill
+	}
+}
+
+// DismissNewer forgets the backups that are newer than recovered groups, and stops looking for one.
 func (b *Service) DismissNewer(ctx context.Context) error {
 	return b.updateRow(ctx, func(row *storage.Backups) error {
 		row.Comparison = storage.BackupComparison{}
-		row.Newer = storage.NewerBackup{}
+		row.Newer = nil
 		return nil
 	})
 }

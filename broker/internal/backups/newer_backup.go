@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
+	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/storage"
@@ -31,14 +33,14 @@ func (b *Service) compareWithBackups(ctx context.Context) {
 	var rechecked time.Time
 	for background.NextBeat(ctx, b.pollInterval()) == nil {
 		seen := control.Backups().Backups
-		isDue := seen.Comparison.Due || seen.Newer.Number != 0 && time.Since(rechecked) >= newerRecheck
+		isDue := seen.Comparison.Due || len(seen.Newer) > 0 && time.Since(rechecked) >= newerRecheck
 		if !isDue || control.MustLead() != nil {
 			continue
 		}
 		at, stop := b.whileDestination(ctx, seen.Destination)
 		limited, cancel := context.WithTimeoutCause(at, checkTimeout, errors.New("it takes too long"))
 		if !seen.Comparison.Due {
-			b.forgetIfPruned(limited, &seen)
+			b.forgetPruned(limited, &seen)
 		} else if newer, err := b.findNewerBackup(limited, &seen); at.Err() == nil {
 			b.recordComparison(at, newer, err)
 		}
@@ -58,7 +60,7 @@ func (b *Service) findNewerBackup(ctx context.Context, seen *storage.Backups) (s
 	for l, err := range backup.Recent(ctx, store, b.o.Cluster, backup.SignerOf(seen.Secret), seen.Comparison.From) {
 		var lacking storage.GroupSet
 		if err == nil {
-			lacking, err = b.findLackingGroups(ctx, l)
+			lacking, err = b.findLackingGroups(ctx, l, seen.Comparison.From)
 		}
 		if lacking != 0 {
 			return storage.NewerBackup{Number: l.Number, Run: l.Run, Groups: lacking}, err
@@ -70,8 +72,10 @@ func (b *Service) findNewerBackup(ctx context.Context, seen *storage.Backups) (s
 }
 
 // findLackingGroups asks the leaders which groups lack the point of a backup. It returns an error too if some are
-// silent.
-func (b *Service) findLackingGroups(ctx context.Context, l *backup.List) (lacking storage.GroupSet, _ error) {
+// silent. While a comparison is due, groups keep the points of the backups after the number from.
+func (b *Service) findLackingGroups(ctx context.Context, l *backup.List, from uint64,
+) (lacking storage.GroupSet, _ error) {
+	isKept := l.Number > from && b.node.NowMillis()-l.Time().UnixMilli() < machine.PointMillis
 	var silent storage.GroupSet
 	for group := range uint16(b.o.Groups + 1) {
 		if !l.IsOlder(group) {
@@ -80,7 +84,7 @@ func (b *Service) findLackingGroups(ctx context.Context, l *backup.List) (lackin
 	}
 	for began := time.Now(); ; {
 		for _, group := range silent.List() {
-			call := &peerrpc.LacksPoint{Group: group, Point: l.Point}
+			call := &peerrpc.LacksPoint{Group: group, Point: l.Point, IsKept: isKept}
 			if b.o.Peers.Call(ctx, b.node.Leader(group), call) != nil {
 				continue
 			}
@@ -104,7 +108,12 @@ func (b *Service) HandleLacksPoint(_ string, call *peerrpc.LacksPoint) (err erro
 	if g == nil || g.MustLead() != nil {
 		return peerrpc.ErrRefused
 	}
-	call.Lacks, err = g.Rows().LacksPoint(call.Point)
+	if !call.IsKept {
+		call.Lacks, err = g.Rows().LacksPoint(call.Point)
+		return err
+	}
+	has, err := g.Rows().HasPoint(call.Point)
+	call.Lacks = !has
 	return err
 }
 
@@ -115,7 +124,7 @@ func (b *Service) recordComparison(ctx context.Context, newer storage.NewerBacku
 			return errOvertaken
 		}
 		if newer.Number != 0 {
-			row.Newer = newer
+			row.Newer = addNewerBackup(row.Newer, newer)
 		}
 		if failure == nil {
 			row.Comparison = storage.BackupComparison{}
@@ -135,29 +144,42 @@ func (b *Service) recordComparison(ctx context.Context, newer storage.NewerBacku
 	}
 }
 
-// forgetIfPruned removes the newer backup from the row once the destination no longer has it.
-func (b *Service) forgetIfPruned(ctx context.Context, seen *storage.Backups) {
+// addNewerBackup returns a list that also has a backup. If it is full, the oldest gives way.
+func addNewerBackup(all []storage.NewerBackup, newer storage.NewerBackup) []storage.NewerBackup {
+	all = slices.Clone(all)
+	if i := slices.IndexFunc(all, func(n storage.NewerBackup) bool { return n.Run == newer.Run }); i >= 0 {
+		all[i].Groups |= newer.Groups
+		return all
+	}
+	return append(all[max(len(all)+1-storage.NewerBackups, 0):], newer)
+}
+
+// forgetPruned removes the newer backups from the row that the destination no longer has.
+func (b *Service) forgetPruned(ctx context.Context, seen *storage.Backups) {
 	store, err := b.openDestination(seen.Destination)
 	if err != nil { // The tests of the destination report such errors.
 		return
 	}
 	defer store.Close()
-	newer := seen.Newer
-	if gone, _ := backup.IsGone(ctx, store, b.o.Cluster, backup.SignerOf(seen.Secret), newer.Number, newer.Run); !gone {
-		return
-	}
-	b.updateRow(ctx, func(row *storage.Backups) error { // After an error, the next look records it.
-		if row.Newer != newer || row.Destination != seen.Destination {
-			return errOvertaken
+	for _, newer := range seen.Newer {
+		gone, _ := backup.IsGone(ctx, store, b.o.Cluster, backup.SignerOf(seen.Secret), newer.Number, newer.Run)
+		if !gone {
+			continue
 		}
-		row.Newer = storage.NewerBackup{}
-		return nil
-	})
+		b.updateRow(ctx, func(row *storage.Backups) error { // After an error, the next look records it.
+			if row.Destination != seen.Destination {
+				return errOvertaken
+			}
+			row.Newer = slices.DeleteFunc(slices.Clone(row.Newer),
+				func(n storage.NewerBackup) bool { return n == newer })
+			return nil
+		})
+	}
 }
 
 // abandonedNewerBackup returns a note if a change of the destination may leave a newer backup behind.
 func abandonedNewerBackup(row *storage.Backups, address string) []string {
-	if address == row.Destination || row.Newer.Number == 0 && !row.Comparison.Due {
+	if address == row.Destination || len(row.Newer) == 0 && !row.Comparison.Due {
 		return nil
 	}
 	return []string{"The former destination may have a backup that is newer than the recovered cluster. Doctor stops " +

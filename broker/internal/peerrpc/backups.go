@@ -102,8 +102,9 @@ func (*FollowLedger) ReplyFields(f *Fields) { f.Version() }
 
 // LacksPoint asks the leader of a group whether that has never come to a backup's point. It needs feature level 7.
 type LacksPoint struct {
-	Group uint16
-	Point [16]byte
+	Group  uint16
+	Point  [16]byte
+	IsKept bool // the group cannot have forgotten the point
 
 	Lacks bool
 }
@@ -113,6 +114,7 @@ func (*LacksPoint) Op() Op { return 37 }
 func (c *LacksPoint) RequestFields(f *Fields) {
 	U16(f, &c.Group)
 	f.ID(&c.Point)
+	f.Bool(&c.IsKept)
 	f.End()
 }
 

@@ -46,7 +46,7 @@ func examples() (map[string]Call, []Request) {
 		"backup":        &BackupProgress{id, false, BackupReport{1, 2, 9, made, "why", ""}},
 		"backup-exact":  &BackupProgress{id, true, BackupReport{Backup: storage.Backup{Exactness: 1}, Retrying: "r"}},
 		"follow-ledger": &FollowLedger{2},
-		"lacks-point":   &LacksPoint{2, id, true},
+		"lacks-point":   &LacksPoint{2, id, false, true},
 		"quorum-read":   &QuorumRead{[]Witness{{leader, 2, 300}}},
 		"cut":           &BackupCut{id, 3, CutMark, 5, []uint64{8, 9}},
 		"complete":      &Complete{},

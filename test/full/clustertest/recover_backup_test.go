@@ -17,11 +17,13 @@ import (
 
 const everyGroup = ^storage.GroupSet(0)
 
-// missBackup leaves only n3 of a site, which was down during the backup that it returns.
-func missBackup(t *testing.T) (laggingSurvivor, client.Backup) {
+// missBackup leaves only n3 of a site, which was down during the backup that it returns. That may be the first.
+func missBackup(t *testing.T, isFirst bool) (laggingSurvivor, client.Backup) {
 	s := laggingSurvivor{Site: NewSite(t, 3, 2)}
 	s.Create("orders")
-	s.BackUp()
+	if !isFirst {
+		s.BackUp()
+	}
 	time.Sleep(time.Second)
 	Check(t, s.Stop("n3"))
 	s.Send("orders", 0, 100, 0)
@@ -30,24 +32,27 @@ func missBackup(t *testing.T) (laggingSurvivor, client.Backup) {
 	return s, missed
 }
 
-func awaitNewerBackup(s *Site, number uint64) (newer admin.NewerBackup) {
+// awaitNewerBackups waits until the cluster reports exactly some backups as newer.
+func awaitNewerBackups(s *Site, numbers ...uint64) []admin.NewerBackup {
 	s.T.Helper()
+	var b *client.Backups
 	Eventually(s.T, "the comparison", func() bool {
-		newer = Try(admin.New(s.Admin).Backups(s.T.Context())).In(s.T).Newer
-		return newer.Number == number && newer.Failure == ""
+		b = Try(admin.New(s.Admin).Backups(s.T.Context())).In(s.T)
+		return b.Uncompared == "" &&
+			slices.EqualFunc(b.Newer, numbers, func(n admin.NewerBackup, want uint64) bool { return n.Number == want })
 	})
-	return newer
+	return b.Newer
 }
 
 func TestNewerBackupIsReportedUntilItIsPruned(t *testing.T) {
 	Simulate(t, func(t *testing.T) {
-		s, missed := missBackup(t)
+		s, missed := missBackup(t, false)
 		found := Try(broker.InspectBackups(t.Context(), s.Nodes["n3"], 0b101)).In(t)
 		if found.List == nil || found.List.Number != missed.Number || found.Groups != 0b101 || !found.Reports {
 			t.Fatalf("the preview is %+v", found)
 		}
 		s.recoverAndStart()
-		newer := awaitNewerBackup(s.Site, missed.Number)
+		newer := awaitNewerBackups(s.Site, missed.Number)[0]
 		if !slices.Equal(newer.Groups, []int{0, 1, 2}) || !newer.Time.Equal(missed.Time) ||
 			newer.SecretsExpire.Sub(newer.Time) != backup.SecretsLife {
 			t.Errorf("the cluster reports %+v", newer)
@@ -68,14 +73,14 @@ func TestNewerBackupIsReportedUntilItIsPruned(t *testing.T) {
 		Check(t, series.ListAll(t.Context()))
 		Try(series.Prune(t.Context(), backup.Retention{Keep: time.Second}, time.Now(), false)).In(t)
 		time.Sleep(time.Minute)
-		awaitNewerBackup(s.Site, 0)
+		awaitNewerBackups(s.Site)
 	})
 }
 
-// Later backups are made before the comparison succeeds.
+// Later backups are made before the comparison succeeds, and the survivor has only their points.
 func TestNewerBackupIsFoundLate(t *testing.T) {
 	Simulate(t, func(t *testing.T) {
-		s, missed := missBackup(t)
+		s, missed := missBackup(t, true)
 		Check(t, files.Rename(s.Offsite, s.Offsite+".away"))
 		if found := Try(broker.InspectBackups(t.Context(), s.Nodes["n3"], everyGroup)).In(t); found.Unread == nil {
 			t.Errorf("the preview is %+v", found)
@@ -85,8 +90,8 @@ func TestNewerBackupIsFoundLate(t *testing.T) {
 		Check(t, files.Rename(s.Offsite+".away", s.Offsite))
 		s.BackUp()
 		s.BackUp()
-		awaitNewerBackup(s.Site, missed.Number)
-		if b := Try(admin.New(s.Admin).DismissNewerBackup(t.Context())).In(t); b.Newer.Number != 0 {
+		awaitNewerBackups(s.Site, missed.Number)
+		if b := Try(admin.New(s.Admin).DismissNewerBackups(t.Context())).In(t); len(b.Newer) > 0 {
 			t.Errorf("after a dismissal: %+v", b.Newer)
 		}
 	})
@@ -110,7 +115,7 @@ func TestSurvivorThatHasTheBackupIsNotWarned(t *testing.T) {
 		}
 		s.recoverAndStart()
 		time.Sleep(30 * time.Second)
-		awaitNewerBackup(s.Site, 0)
+		awaitNewerBackups(s.Site)
 	})
 }
 
@@ -132,8 +137,34 @@ func TestNewerBackupOfOneMailGroup(t *testing.T) {
 			t.Errorf("the preview is %+v", found)
 		}
 		f.resume(left)
-		if newer := awaitNewerBackup(f.Site, missed.Number); !slices.Equal(newer.Groups, []int{1}) {
+		if newer := awaitNewerBackups(f.Site, missed.Number)[0]; !slices.Equal(newer.Groups, []int{1}) {
 			t.Errorf("the cluster reports %+v", newer)
 		}
+	})
+}
+
+func TestNewerBackupBehindPartialOnes(t *testing.T) {
+	Simulate(t, func(t *testing.T) {
+		f := newSpreadFleet(t, 6, 2)
+		left, lost := f.holders(1)[0], f.holders(1)[1:]
+		f.BackUp()
+		f.crash(left)
+		missed := f.BackUp()
+		f.crash(lost...)
+		f.resume(left)
+		time.Sleep(10 * time.Second)
+		for range 2 {
+			Try(f.ops.CreatePartialBackup(t.Context(), []int{1}, client.BackupOptions{})).In(t)
+		}
+		time.Sleep(5 * time.Second)
+		Check(t, f.Stop(left)) // That writes the number of the newest backup to its stores.
+		time.Sleep(5 * time.Second)
+		f.recoverOn(left, lost...)
+		found := Try(broker.InspectBackups(t.Context(), f.Nodes[left], 1<<1)).In(t)
+		if found.List == nil || found.List.Number != missed.Number {
+			t.Errorf("the preview is %+v", found)
+		}
+		f.resume(left)
+		awaitNewerBackups(f.Site, missed.Number)
 	})
 }

@@ -307,7 +307,7 @@ func dismissWarnings(ctx context.Context, c *admin.Client, b *client.Backups, na
 		case name != doctor.NewerBackupID:
 			return fail.NotFound("sealmq doctor lists the remaining settings as restore_unfinished",
 				"there is no restore warning about %s", name)
-		case b.Newer.Number == 0 && b.Newer.Failure == "":
+		case len(b.Newer) == 0 && b.Uncompared == "":
 			return fail.NotFound("sealmq doctor lists the remaining warnings", "there is no warning %s", name)
 		}
 	}
@@ -315,7 +315,7 @@ func dismissWarnings(ctx context.Context, c *admin.Client, b *client.Backups, na
 		_, err = c.NoteDone(ctx, settings...)
 	}
 	if err == nil && len(settings) < len(names) {
-		_, err = c.DismissNewerBackup(ctx)
+		_, err = c.DismissNewerBackups(ctx)
 	}
 	return fail.OperatorsOnly(err)
 }

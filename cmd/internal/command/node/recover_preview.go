@@ -108,5 +108,5 @@ func previewBackups(ctx context.Context, a *cli.App, o broker.Options, groups st
 	if !found.Reports {
 		a.Out.Line("save this warning: below feature level 7, sealmq doctor does not repeat it")
 	}
-	return api.NewerBackupOf(newer)
+	return new(api.NewerBackupOf(newer))
 }
