@@ -22,8 +22,14 @@ import (
 
 // This file tells the operator of a recovery what the backup destination has and the surviving node lacks.
 
-// storePrefix begins the variables with the credentials for a bucket.
+// storePrefix begins the variables for a bucket.
 const storePrefix = "AWS_"
+
+// credentialSources are the variables that each select a source of credentials.
+var credentialSources = []string{
+	"AWS_ACCESS_KEY_ID", "AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_PROFILE", "AWS_SHARED_CREDENTIALS_FILE", "AWS_CONFIG_FILE",
+	"AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "AWS_CONTAINER_CREDENTIALS_FULL_URI",
+}
 
 // readNodeVariables returns the variables that "node install" has given the node with a configuration file. Without
 // them, a preview reports that it lacks credentials.
@@ -34,7 +40,7 @@ func readNodeVariables(config string) map[string][]byte {
 
 // useVariables gives this process a node's credentials for its bucket, unless the operator has set others.
 func useVariables(variables map[string][]byte) {
-	if slices.ContainsFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, storePrefix) }) {
+	if slices.ContainsFunc(credentialSources, func(name string) bool { return os.Getenv(name) != "" }) {
 		return
 	}
 	for name, value := range variables {

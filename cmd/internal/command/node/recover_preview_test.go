@@ -27,6 +27,7 @@ func TestPreviewTakesTheNodesCredentialsUnlessOthersAreSet(t *testing.T) {
 		t.Errorf("the key %q replaces the operator's profile", id)
 	}
 	os.Unsetenv("AWS_PROFILE")
+	t.Setenv("AWS_REGION", "auto") // That is no source of credentials.
 	useVariables(variables)
 	if os.Getenv("AWS_SECRET_ACCESS_KEY") != "a b" || os.Getenv("OF_THE_NODE") != "" {
 		t.Error("the process has other variables than the node's credentials")
