@@ -112,7 +112,7 @@ type BackupStatus struct {
 	Nodes              []BackupNode     `json:"nodes"`
 	Drill              *BackupDrillNote `json:"drill,omitempty"` // the newest
 	Newer              []NewerBackup    `json:"newer_backups,omitempty"`
-	Warnings           []string         `json:"warnings,omitempty"` // the ids of further findings, which do not change OK
+	Warnings           []string         `json:"warnings,omitempty"` // the ids of findings that do not change OK
 	members            int
 	findings, warnings []doctor.Finding
 }
