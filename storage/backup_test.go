@@ -74,7 +74,8 @@ func TestEveryFieldAboutBackupsComesBackOrIsListed(t *testing.T) {
 		listed       = "Destination"
 		// These describe the former signer and its backups. The restored cluster has others.
 		beginAnew = `Version Secret FreshMillis AskedMillis AskedRateBytes StartedMillis Run EndedMillis Failure Newest
-			Verified VerifiedMillis LedgerShipped OldestSecretsMillis Damage KitMillis KitDigest Replay`
+			Verified VerifiedMillis LedgerShipped OldestSecretsMillis Damage KitMillis KitDigest Replay
+			Drill Comparison Newer`
 	)
 	for _, f := range reflect.VisibleFields(reflect.TypeFor[Backups]()) {
 		if !slices.Contains(strings.Fields(inTheSummary+" "+listed+" "+beginAnew), f.Name) {

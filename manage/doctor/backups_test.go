@@ -50,7 +50,7 @@ func TestBackupFindings(t *testing.T) {
 		b.ToDo = []string{unfinishedBackups}
 		test.change()
 		got := ""
-		for _, f := range Backups(b, now) {
+		for _, f := range append(Backups(b, now), BackupWarnings(b)...) {
 			got += string(f.Severity) + " " + f.ID
 		}
 		if got != test.want {
