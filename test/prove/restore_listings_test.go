@@ -25,7 +25,7 @@ var listings = map[string]excuses{
 	"audit ls --access":                  nil,
 	"audit ls --act grant_add,quota_set": {"audit_log": "head"},
 	"authority ls":                       nil,
-	"backup status":                      {"backups": "head newest restored signer troubles verified"},
+	"backup status":                      {"backups": "drill head newest restored signer troubles verified"},
 	"block ls":                           nil,
 	"config show $TREE/nodes/n1/config.toml": {
 		"nodes": "line origin cluster.incarnation cluster.members", "host_settings": "raft.timeout",
