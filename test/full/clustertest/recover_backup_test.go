@@ -1,7 +1,10 @@
 package clustertest
 
 import (
+	"context"
+	"errors"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -94,6 +97,39 @@ func TestNewerBackupIsFoundLate(t *testing.T) {
 		if b := Try(admin.New(s.Admin).DismissNewerBackups(t.Context())).In(t); len(b.Newer) > 0 {
 			t.Errorf("after a dismissal: %+v", b.Newer)
 		}
+	})
+}
+
+// noComparison fails the listing with which a comparison begins, and lets backups work.
+type noComparison struct {
+	destination.Store
+	until time.Time
+}
+
+func (s noComparison) List(ctx context.Context, prefix string, within ...destination.Range) (
+	[]destination.Object, error) {
+	if len(within) == 1 && within[0].Enough > 0 && strings.HasSuffix(within[0].After, "/list/0000000000") &&
+		time.Now().Before(s.until) {
+		return nil, errors.New("not now")
+	}
+	return s.Store.List(ctx, prefix, within...)
+}
+
+// A group that forgot its points meanwhile would seem to lack a backup from after the recovery.
+func TestGroupsKeepTheirPointsForAComparison(t *testing.T) {
+	Simulate(t, func(t *testing.T) {
+		s, missed := missBackup(t, true)
+		o, until := s.Nodes["n3"], time.Now().Add(26*time.Minute)
+		o.Testing.Destination = func(to destination.Store) destination.Store { return noComparison{to, until} }
+		s.Nodes["n3"] = o
+		s.recoverAndStart()
+		s.BackUp()
+		time.Sleep(25 * time.Minute)
+		s.BackUp()
+		s.BackUp()
+		s.Finds("newer_backup.*not now")
+		time.Sleep(time.Until(until))
+		awaitNewerBackups(s.Site, missed.Number)
 	})
 }
 
