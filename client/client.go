@@ -248,6 +248,14 @@ func (c *Client) Cluster() string {
 	return hex.EncodeToString(id[:])
 }
 
+// ClusterTime returns the present time by the cluster's clock, as far as the client knows it. It makes no request.
+func (c *Client) ClusterTime() time.Time {
+	if c.isZero() {
+		return time.Now()
+	}
+	return c.now().Add(c.transport.Skew())
+}
+
 // limits returns the limits that the node announced on the newest connection.
 func (c *Client) limits() *wire.Limits { return &c.transport.Hello().Limits }
 
@@ -287,25 +295,6 @@ func (c *Client) Health() (h Health) {
 		h.Since, h.Err = since, outdated
 	}
 	return h
-}
-
-// Restore describes a restore of the cluster from a backup. Messages that were sent after the backup are lost. Messages
-// that were acknowledged after the backup are redelivered, with the same [Message.ID] and a higher [Message.Seq]. All
-// leases become invalid.
-//
-// The nodes report this information, and the client cannot verify it.
-type Restore struct {
-	Incarnation uint64    // see [Client.Incarnation]
-	At          time.Time // the time of the restore, not of the backup
-}
-
-// Incarnation returns a number that increases each time the cluster is restored from a backup. A program can store it
-// to detect a restore that happened while the program was not running.
-func (c *Client) Incarnation() uint64 {
-	if c.isZero() {
-		return 0
-	}
-	return c.transport.Incarnation()
 }
 
 // forgetErased drops what the client has cached about a mailbox that it has erased.
@@ -365,7 +354,7 @@ func (c *Client) reportNewKey(to *pinstore.Claim) {
 func (c *Client) emitTransport(from transport.Event) {
 	e := Event{Kind: EventKind(from.Kind), Node: from.Node, Err: from.Err, Until: from.Until}
 	if e.Kind == EventRestored {
-		e.Restore = Restore{from.Incarnation, wire.RestoredAt(from.Incarnation)}
+		e.Restore = restoreOf(from.Hello)
 	}
 	if e.Kind == EventRecovered {
 		c.opts.reporter.reportRecovery()

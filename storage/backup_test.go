@@ -75,7 +75,7 @@ func TestEveryFieldAboutBackupsComesBackOrIsListed(t *testing.T) {
 		// These describe the former signer and its backups. The restored cluster has others.
 		beginAnew = `Version Secret FreshMillis AskedMillis AskedRateBytes StartedMillis Run EndedMillis Failure Newest
 			Verified VerifiedMillis LedgerShipped OldestSecretsMillis Damage KitMillis KitDigest Replay
-			Drill Comparison Newer`
+			Drill Comparison Newer Origin`
 	)
 	for _, f := range reflect.VisibleFields(reflect.TypeFor[Backups]()) {
 		if !slices.Contains(strings.Fields(inTheSummary+" "+listed+" "+beginAnew), f.Name) {

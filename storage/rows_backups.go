@@ -52,6 +52,15 @@ type Backups struct {
 	Drill      BackupDrill
 	Comparison BackupComparison
 	Newer      []NewerBackup // at most [NewerBackups], the oldest first
+	Origin     BackupOrigin
+}
+
+// BackupOrigin is the backup from which the cluster was restored. It is zero if there was no restore, or if the backup
+// was below feature level 7.
+type BackupOrigin struct {
+	Incarnation uint64 // that created the backup
+	PointMillis int64  // the earliest recovery point of its groups
+	Exact       bool
 }
 
 // BackupDrill is the newest restore drill that an operator has reported.
@@ -114,7 +123,8 @@ const findingsBackups = 6
 
 // HasFindings reports whether the row uses fields that require feature level 7.
 func (b *Backups) HasFindings() bool {
-	return b.Drill != BackupDrill{} || b.Comparison != BackupComparison{} || len(b.Newer) > 0
+	return b.Drill != BackupDrill{} || b.Comparison != BackupComparison{} || len(b.Newer) > 0 ||
+		b.Origin != BackupOrigin{}
 }
 
 // HasExactness reports whether the row uses the field that requires feature level 6.
@@ -229,11 +239,12 @@ func (b *Backups) Append(dst []byte) []byte {
 }
 
 // The flags of a row of version findingsBackups.
-const replayDue, drillFailed, comparisonDue = 1, 2, 4
+const replayDue, drillFailed, comparisonDue, hasOrigin, originExact = 1, 2, 4, 8, 16
 
 func (b *Backups) appendFindings(dst []byte) []byte {
 	var flags byte
-	for i, isSet := range []bool{b.Replay.Due, b.Drill.Failed, b.Comparison.Due} {
+	restored := b.Origin != BackupOrigin{}
+	for i, isSet := range []bool{b.Replay.Due, b.Drill.Failed, b.Comparison.Due, restored, b.Origin.Exact} {
 		if isSet {
 			flags |= 1 << i
 		}
@@ -243,16 +254,25 @@ func (b *Backups) appendFindings(dst []byte) []byte {
 	for _, n := range b.Newer {
 		dst = codec.AppendU64(append(codec.AppendUvarint(dst, n.Number), n.Run[:]...), uint64(n.Groups))
 	}
+	if restored {
+		dst = appendInts(codec.AppendU64(dst, b.Origin.Incarnation), b.Origin.PointMillis)
+	}
 	return dst
 }
 
 func (b *Backups) readFindings(r *codec.Reader) {
-	flags := r.Length(replayDue | drillFailed | comparisonDue)
+	flags := r.Length(replayDue | drillFailed | comparisonDue | hasOrigin | originExact)
 	b.Replay.Due = flags&replayDue != 0
 	b.Drill = BackupDrill{int64(r.Uvarint()), r.Uvarint(), flags&drillFailed != 0}
 	b.Comparison = BackupComparison{flags&comparisonDue != 0, r.Uvarint(), string(r.Bytes(r.Len()))}
 	for range r.Length(NewerBackups) {
 		b.Newer = append(b.Newer, NewerBackup{r.Uvarint(), r.Array16(), GroupSet(r.U64())})
+	}
+	if flags&(hasOrigin|originExact) != 0 {
+		b.Origin = BackupOrigin{r.U64(), int64(r.Uvarint()), flags&originExact != 0}
+		if flags&hasOrigin == 0 || b.Origin == (BackupOrigin{}) {
+			r.Fail(errValue)
+		}
 	}
 }
 

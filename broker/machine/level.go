@@ -96,7 +96,7 @@ const (
 	LevelRevocations  = 6 // a key can be revoked for good
 	LevelSpill        = 6 // a mailbox can have more leased messages than it keeps in memory
 
-	LevelBackupFindings = 7 // the backups row has the newest drill, and a backup that is newer than a recovered group
+	LevelBackupFindings = 7 // the backups row has the newest drill, newer backups and the origin of a restore
 	LevelRetryNow       = 7 // the delay of a retry can be ended
 	LevelSkipAttempted  = 7 // after a gap, a key also skips the expired dead letters that have had an attempt
 )

@@ -16,6 +16,7 @@ import (
 	"github.com/sealmq/sealmq/broker/layout"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/backup"
+	"github.com/sealmq/sealmq/internal/backup/exactness"
 	"github.com/sealmq/sealmq/internal/nodeerr"
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/raftlog"
@@ -323,7 +324,22 @@ func (r *restorer) restoreSetup() error {
 	return r.stores.PlantRows(controlGroup, func(b *storage.Batch) {
 		b.PutBackups(&storage.Backups{
 			Version: 1, Recipients: s.Recipients, EveryMillis: s.EveryMillis, RateBytes: s.RateBytes,
-			ToDo: s.Unfinished(),
+			ToDo: s.Unfinished(), Origin: describeOrigin(r.Backup),
 		})
 	})
+}
+
+// describeOrigin returns what the restored cluster tells its clients about the backup. That is nothing for a backup
+// below the level of those fields, because nodes of the backup's version may have to read the row.
+func describeOrigin(b *backup.Opened) storage.BackupOrigin {
+	if b.Summary.Level < machine.LevelBackupFindings {
+		return storage.BackupOrigin{}
+	}
+	point := b.List.Time().UnixMilli()
+	for _, older := range b.List.OlderGroups() {
+		point = min(point, older.Time.UnixMilli())
+	}
+	return storage.BackupOrigin{
+		Incarnation: b.Summary.Incarnation, PointMillis: point, Exact: b.Exactness() == exactness.Exact,
+	}
 }

@@ -230,6 +230,9 @@ func (c *conn) handleHello(request uint32, payload []byte, refused error) error 
 	if c.server.names.Certificates.HasUrgentRenewal(c.certificate) {
 		reply.SetUrgentRenewal()
 	}
+	if origin := o.Backups.Origin(); origin.PointMillis != 0 {
+		reply.SetRestoredFrom(wire.RestoredFrom(origin))
+	}
 	rand.Read(reply.Nonce[:])
 	c.clientCapabilities = h.Capabilities
 	c.window.setCapacity(h.SessionWindow())

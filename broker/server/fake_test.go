@@ -429,4 +429,5 @@ func (noErasures) All() ([]node.Erasure, error) { return nil, nil }
 // opened is a cluster that clients may use.
 type opened struct{ Backups }
 
-func (opened) Closed() bool { return false }
+func (opened) Closed() bool                 { return false }
+func (opened) Origin() storage.BackupOrigin { return storage.BackupOrigin{} }

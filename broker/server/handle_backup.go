@@ -18,6 +18,7 @@ import (
 // Backups is a node's interface to the cluster's backups. See [node.Backups].
 type Backups interface {
 	Closed() bool
+	Origin() storage.BackupOrigin
 	Status() node.BackupStatus
 	Copies(ctx context.Context) int
 	Footprint(ctx context.Context) (backup.Footprint, error)

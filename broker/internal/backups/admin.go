@@ -38,6 +38,9 @@ type Status struct {
 // Closed reports whether the cluster was restored and has not yet been opened by an operator.
 func (b *Service) Closed() bool { return b.node.Control().Backups().Closed }
 
+// Origin returns the backup from which the cluster was restored.
+func (b *Service) Origin() storage.BackupOrigin { return b.node.Control().Backups().Origin }
+
 // Status returns the state of the cluster's backups.
 func (b *Service) Status() Status {
 	shown := *b.node.Control().Backups()

@@ -69,11 +69,11 @@ type Config struct {
 
 // Event reports a change of the connections or the certificate. Kind determines which other fields are set.
 type Event struct {
-	Kind        string
-	Node        string
-	Err         error
-	Until       time.Time
-	Incarnation uint64
+	Kind  string
+	Node  string
+	Err   error
+	Until time.Time
+	Hello *wire.HelloReply // of a restored cluster
 }
 
 // The kinds of events. They are documented in package client.
@@ -287,7 +287,7 @@ func (t *Transport) adoptHello(hello *wire.HelloReply) error {
 	for _, conn := range old {
 		conn.End(errs.ErrRestored)
 	}
-	t.OnEvent(Event{Kind: EventRestored, Incarnation: hello.Incarnation})
+	t.OnEvent(Event{Kind: EventRestored, Hello: hello})
 	return nil
 }
 

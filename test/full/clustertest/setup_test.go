@@ -60,7 +60,7 @@ func testRestoreOfARestoredCluster(t *testing.T) {
 	s, ctx := NewSite(t, 1, 1, func(o *broker.Options) { o.Zone, o.Peer.Advertise = "west", "mq:1" }), t.Context()
 	schedule := client.BackupSchedule{Every: time.Hour, Rate: 1e9}
 	Try(admin.New(s.Admin).ScheduleBackups(ctx, schedule)).In(t)
-	s.BackUp()
+	first := s.BackUp()
 	next, _ := s.Lose()
 	b := Try(admin.New(next.Admin).NoteDone(ctx, "peer.advertise")).In(t)
 	if b.Schedule != (client.BackupSchedule{}) || !b.Next.IsZero() || b.Signer != "" || b.Failure != "" {
@@ -71,9 +71,17 @@ func testRestoreOfARestoredCluster(t *testing.T) {
 		t.Errorf("with a destination: %+v", b)
 	}
 	next.Signer = Try(backup.ParseSigner(b.Signer)).In(t)
-	next.BackUp()
+	second := next.BackUp()
 	left := next.Newest().Backup.Summary.Setup.Unfinished()
 	if !slices.Contains(left, "zone") || slices.Contains(left, "peer.advertise") {
 		t.Errorf("a second restore would list %v", left)
+	}
+	restored := next.ConnectSender().LastRestore() // The row about backups has changed since the restore.
+	if !restored.RecoveryPoint.Equal(first.Time) || restored.From != 1 || !restored.Exact || restored.At.IsZero() {
+		t.Errorf("after the restore of the backup of %v, clients learn %+v", first.Time, restored)
+	}
+	last, _ := next.Lose()
+	if r := last.Owner.LastRestore(); !r.RecoveryPoint.Equal(second.Time) || r.From != restored.Incarnation {
+		t.Errorf("after the second restore, clients learn %+v", r)
 	}
 }
