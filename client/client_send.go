@@ -176,7 +176,7 @@ func (c *Client) Request(ctx context.Context, mailbox string, body []byte, opts 
 		e.Hint = "Create a mailbox for replies, and pass its name with client.ReplyTo"
 		return nil, e
 	case p.keyed || o.correlation != nil:
-		return nil, errs.New(CodeBadRequest, nil, "a request cannot use the Key or Correlation option")
+		return nil, errs.New(CodeBadRequest, nil, "a request cannot use the Key or Correlation option, or be a step")
 	}
 	ctx, stop := pace.WithDeadline(ctx)
 	defer stop()

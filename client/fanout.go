@@ -327,16 +327,12 @@ func (r *recipient) buildRequest() wire.Send {
 // handleResult ends the recipient if a node has stored its message, and otherwise treats the result as a failed
 // attempt.
 func (r *recipient) handleResult(result wire.FanoutResult) {
-	if result.Code != wire.CodeOK {
+	if result.Code != wire.CodeOK && !r.acceptFirstOutput(result.Code) {
 		r.failAttempt(itemError(result.Code, result.RetryAfterMillis))
 		return
 	}
 	r.session.stored.Store(true)
-	r.sent.Seq, r.sent.Duplicate = result.Seq, result.Duplicate
-	if r.extra != nil {
-		r.box.noteTimes(&r.Pending)
-	}
-	r.end(nil)
+	r.end(r.noteStored(r.box, result.Seq, result.Duplicate))
 }
 
 // failAttempt handles a failed attempt. It ends the recipient with the error, unless another attempt may store the

@@ -72,6 +72,7 @@ type Message struct {
 	mark       sealMark         // see Digest
 	session    *acceptedSession // nil unless the message was received
 	replyKey   *[32]byte        // see ReplyToOther
+	token      [16]byte         // see InboxToken
 	large      *largeBody
 	owed       *owedReceipt // nil unless the sender has asked for a receipt
 	receipt    *Receipt     // what the message stands for, if it was received as a receipt
@@ -82,6 +83,8 @@ type Message struct {
 	confirmed  atomic.Bool             // the program has acked it, and the cluster has confirmed that
 	unanswered atomic.Bool             // the program's last ack or nack has failed in an outage
 	nacked     atomic.Pointer[verdict] // how, if it was a nack
+
+	steps atomic.Pointer[sync.Map] // see step.completed
 }
 
 // backoffCount returns what the delay after a failure goes by: the failures with this one, or else the deliveries.

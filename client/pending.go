@@ -26,6 +26,8 @@ type Sent struct {
 	Seq uint64
 	// Duplicate is true if the message had already been stored, by an earlier attempt or with the same [Key].
 	Duplicate bool
+	// Differs is true for a duplicate of a step whose stored body is not this one; see [StepOf].
+	Differs bool
 	// ExpiresSoon is true if a message that was delayed with [After] or [At] expires soon after it is due: within a
 	// day, and within a quarter of its TTL. An [EventWarning] reports the remaining time.
 	ExpiresSoon bool
@@ -103,6 +105,17 @@ func (p *Pending) resultAtTimeout(ctx context.Context) (Sent, error) {
 		return p.sent, p.err
 	}
 	return p.sent, errs.Ended(context.Cause(ctx), cmp.Or(p.last, s.held), p.unknown || p.batch.inFlight)
+}
+
+// noteStored fills in the result of a message that the cluster has. It returns an error only for a step; see
+// [Pending.completeStep].
+func (p *Pending) noteStored(box *mailbox, seq uint64, duplicate bool) error {
+	p.sent.Seq, p.sent.Duplicate = seq, duplicate || p.sent.Differs
+	if p.extra == nil {
+		return nil
+	}
+	box.noteTimes(p)
+	return p.completeStep()
 }
 
 func (p *Pending) setOptions(opts []SendOption) {

@@ -105,6 +105,9 @@ func (s *sealer) makeHeader(p *Pending, session *sendSession, here time.Time) ([
 		return nil, session.owner.OnlyForReplies()
 	}
 	if p.extra != nil {
+		if err := cmp.Or(p.extra.step.checkSession(session), p.extra.binding.checkSession(session)); err != nil {
+			return nil, err
+		}
 		if err := p.extra.owner.Check(session.owner); err != nil {
 			return nil, err
 		}

@@ -25,6 +25,11 @@ type sendOptions struct {
 	correlation, trace   []byte
 	replyKey             *[32]byte
 	headers              Headers
+	token                [16]byte
+
+	tokenKey string // the idempotency key that follows from token
+	step     *step
+	binding  *Binding
 
 	owner      *pinstore.Expected // nil: whoever the pins take
 	allowed    []string           // see AllowOwners
@@ -63,21 +68,23 @@ func (p *Pending) checkOptions() error {
 	if p.keyed && p.key == "" {
 		return errs.New(CodeBadRequest, nil, "the idempotency key is empty")
 	}
+	if p.extra == nil {
+		return nil
+	}
+	if err := p.checkToken(); err != nil {
+		return err
+	}
 	if p.hasDedupID() && (p.keyed || p.extra.dedup.text == "") {
 		return errs.New(CodeBadRequest, nil, "a deduplication ID cannot be empty, or go with an idempotency key")
 	}
-	if p.extra != nil {
-		if err := cmp.Or(p.extra.order.check(), p.extra.priority.check(p.extra.order.set)); err != nil {
-			return err
-		}
-	}
-	return nil
+	return cmp.Or(p.extra.order.check(), p.extra.priority.check(p.extra.order.set))
 }
 
 // hasOwnRequirements reports whether the message has requirements of its own, so that sealing may fail for it and
 // succeed for others.
 func (o *sendOptions) hasOwnRequirements() bool {
-	return o != nil && (o.life > 0 || o.delay > 0 || !o.at.IsZero() || o.owner != nil)
+	return o != nil && (o.life > 0 || o.delay > 0 || !o.at.IsZero() || o.owner != nil || o.step != nil ||
+		o.binding != nil)
 }
 
 // requiredOwner returns the owner that the message must be sealed to, or nil if any will do. o may be nil.
@@ -101,7 +108,7 @@ func (o *sendOptions) copyTo(m *envelope.Message, now time.Time) {
 	if o != nil {
 		m.ContentType, m.ReplyTo, m.ReplyKey = o.contentType, o.replyTo, o.replyKey
 		m.CompressedFrom, m.LargeBytes = o.compressedFrom, o.largeBytes
-		m.Correlation, m.TraceContext, m.Headers = o.correlation, o.trace, o.headers
+		m.Correlation, m.TraceContext, m.Headers, m.InboxToken = o.correlation, o.trace, o.headers, o.token
 	}
 }
 

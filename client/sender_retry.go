@@ -58,7 +58,7 @@ func (s *Sender) applyResults(c *transport.Conn, b *batch, results func(func(int
 		}
 		took++
 		p := b.carried[i]
-		if e == nil {
+		if e == nil || p.acceptFirstOutput(r.Code) {
 			s.succeedLocked(p, r)
 		} else if s.failAttemptLocked(p, e) {
 			again = true
@@ -86,11 +86,7 @@ func (s *Sender) succeedLocked(p *Pending, r wire.SendResult) {
 	}
 	s.held = nil
 	if !p.ended {
-		p.sent.Seq, p.sent.Duplicate = r.Seq, r.Duplicate
-		if p.extra != nil {
-			s.box.noteTimes(p)
-		}
-		s.endMessageLocked(p, nil)
+		s.endMessageLocked(p, p.noteStored(s.box, r.Seq, r.Duplicate))
 	}
 }
 

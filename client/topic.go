@@ -96,12 +96,57 @@ func (c *Client) publish(ctx context.Context, topic string, body []byte, opts []
 		}
 	}
 	if len(p.Recipients) == 0 {
-		e := *errs.As(p.Skipped[0].Err)
-		e.Detail = strings.TrimSuffix(fmt.Sprintf("all %d matching mailboxes were skipped: %s", len(p.Skipped),
-			e.Detail), ": ")
-		return p, &e
+		return p, allSkippedError(p.Skipped)
 	}
 	return p, firstFailure(p.Recipients)
+}
+
+// Subscriber is a mailbox that matches a topic.
+type Subscriber struct {
+	Mailbox string
+	ID      [16]byte
+}
+
+// Subscribers lists the mailboxes to which [Client.Publish] would try to send, sorted by name. It fails like Publish if
+// there is none. See [AllowOwners] for allowed. The list is the nodes' word, so check each owner with
+// [Client.BindSubscriber] before you send to it.
+func (c *Client) Subscribers(ctx context.Context, topic string, allowed ...string) ([]Subscriber, error) {
+	if err := c.checkUsable(ctx); err != nil {
+		return nil, err
+	}
+	ctx, stop := pace.WithDeadline(ctx)
+	defer stop()
+	listed, err := c.listSubscribers(ctx, topic)
+	if err != nil {
+		return nil, err
+	}
+	check := &subscribers{c: c, listed: listed.byName, allowed: allowed}
+	var all []Subscriber
+	var skipped []FanoutResult
+	for _, name := range listed.names {
+		err := c.retry(ctx, func(ctx context.Context) error { return check.checkListed(ctx, name) })
+		switch {
+		case err == nil, errors.Is(err, pinstore.ErrLapsed):
+			all = append(all, Subscriber{name, listed.byName[name].id})
+		case errors.Is(err, pinstore.ErrUnsigned):
+			skipped = append(skipped, FanoutResult{Mailbox: name, Err: err})
+			c.reportSkip(skipped[len(skipped)-1])
+		default:
+			return nil, err
+		}
+	}
+	if len(all) == 0 {
+		return nil, allSkippedError(skipped)
+	}
+	return all, nil
+}
+
+// allSkippedError returns the error of a topic whose matching mailboxes were all skipped.
+func allSkippedError(skipped []FanoutResult) error {
+	e := *errs.As(skipped[0].Err)
+	e.Detail = strings.TrimSuffix(fmt.Sprintf("all %d matching mailboxes were skipped: %s", len(skipped), e.Detail),
+		": ")
+	return &e
 }
 
 // reportSkip emits an [EventSkipped] for a subscriber that got no copy.
@@ -128,15 +173,26 @@ type subscribers struct {
 // beginCopy returns an error if a mailbox will be skipped anyway, before its keys are fetched. Until done is called, no
 // owner is pinned that admit refuses.
 func (s *subscribers) beginCopy(ctx context.Context, box *mailbox) (done func(), err error) {
-	listed := s.listed[box.name]
-	if listed.owner != s.c.Principal() && !slices.Contains(s.allowed, listed.owner) {
-		if err := s.c.directory.CheckSubscriber(ctx, listed.owner, box.name); err != nil {
-			return nil, err
-		}
+	if err := s.checkListed(ctx, box.name); err != nil {
+		return nil, err
 	}
-	if known := box.cachedView(); known != nil && known.Ref.ID != listed.id {
+	if known := box.cachedView(); known != nil && known.Ref.ID != s.listed[box.name].id {
 		box.markOutdated(known.Ref) // The name was taken again, and its earlier owner must not decide about the copy.
 	}
+	return s.guardPins(ctx, box), nil
+}
+
+// checkListed returns an error unless the owner that the nodes have listed for a mailbox could get a copy.
+func (s *subscribers) checkListed(ctx context.Context, mailbox string) error {
+	owner := s.listed[mailbox].owner
+	if owner == s.c.Principal() || slices.Contains(s.allowed, owner) {
+		return nil
+	}
+	return s.c.directory.CheckSubscriber(ctx, owner, mailbox)
+}
+
+// guardPins prevents the mailbox from pinning an owner that admitOwner refuses, until done is called.
+func (s *subscribers) guardPins(ctx context.Context, box *mailbox) (done func()) {
 	box.mu.Lock()
 	defer box.mu.Unlock()
 	box.topics = append(box.topics, s)
@@ -153,7 +209,7 @@ func (s *subscribers) beginCopy(ctx context.Context, box *mailbox) (done func(),
 		}
 		// The requests for a session and its key record outlast the call, and a node can delay its answer.
 		time.AfterFunc(2*transport.FlightTimeout, leave)
-	}, nil
+	}
 }
 
 // admitOwner returns an error unless a copy may be sealed to the owner of a mailbox.

@@ -82,6 +82,11 @@ func (u *upload) sendBody(ctx context.Context, mailbox string, opts []SendOption
 		u.Bytes = int64(u.unsent.Len())
 		return u.sendMessage(ctx, mailbox, u.unsent.Bytes(), opts)
 	}
+	if u.asked.extra.tokenKey != "" || u.asked.extra.binding != nil {
+		e := errs.New(CodeBadRequest, nil, "a large message cannot be a step, or have an inbox token or a binding")
+		e.Hint = "Send it with an idempotency key instead"
+		return e
+	}
 	err := u.begin(ctx, mailbox, size)
 	if errs.Is(err, CodeMailboxGone) { // it may have been made again
 		err = u.begin(ctx, mailbox, size)

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -240,12 +241,16 @@ type OnceStore interface {
 // resent with the same idempotency [Key], even after the deduplication window. Side effects outside the store can still
 // happen twice if the process crashes before the key is recorded.
 //
+// Once must not surround a send. A restore of the cluster can undo the send and redeliver the input, which the store
+// would then skip. Send onward with [StepOf] outside Once, or through an outbox in the store's transaction.
+//
 // A store key consists of the mailbox name, the sender name and the message ID, separated by spaces. Senders choose
 // their IDs, so a key of only the ID would let one sender suppress another sender's messages.
 func Once(store OnceStore) Middleware {
 	return func(next Handler) Handler {
 		return func(ctx context.Context, m *Message) error {
-			return store.Do(ctx, m.Mailbox+" "+m.Sender+" "+m.ID.String(), func(ctx context.Context) error {
+			key := envelope.InboxKey(m.Mailbox, m.Sender, m.ID, [16]byte{}) // Released receivers know no tokens.
+			return store.Do(ctx, key, func(ctx context.Context) error {
 				err := next(ctx, m)
 				if err == nil && m.nacked.Load() != nil {
 					return errNacked

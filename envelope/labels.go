@@ -11,6 +11,8 @@ const (
 	labelDedupKey     = "sealmq/dedup-key/v1"
 	labelKeyedID      = "sealmq/keyed-id/v1"
 	labelBodyTag      = "sealmq/body-tag/v1"
+	labelStepSource   = "sealmq/step-source/v1"
+	labelStep         = "sealmq/step/v1"
 
 	labelStatement  = "sealmq/identity-statement/v1"
 	labelEpochKeyID = "sealmq/epoch-key-id/v1"

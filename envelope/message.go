@@ -61,6 +61,7 @@ const (
 	tagTraceContext = 5
 	tagReplyKey     = 6
 	tagHeaders      = 7
+	tagInboxToken   = 13
 
 	tagCritical = 0x80
 
@@ -79,6 +80,7 @@ type Options struct {
 	TraceContext []byte
 	ReplyKey     *[32]byte // identity key of the owner of ReplyTo; nil if the sender is the owner
 	Headers      map[string]string
+	InboxToken   [16]byte // identifies the message across rekeys and restores; see [InboxKey]
 
 	// CompressedFrom is the original length of a body that was compressed with [Compress], or 0. Opening a message
 	// decompresses the body and resets the field to 0.
@@ -171,6 +173,9 @@ func (o *Options) encodedLen() (size int, count byte) {
 	if o.shared != nil {
 		add(len(o.shared))
 	}
+	if o.InboxToken != [16]byte{} {
+		add(len(o.InboxToken))
+	}
 	return size, count
 }
 
@@ -205,6 +210,9 @@ func (o *Options) append(dst []byte) []byte {
 	}
 	if o.shared != nil {
 		dst = codec.AppendBytes(append(dst, tagShared), o.shared[:])
+	}
+	if o.InboxToken != [16]byte{} {
+		dst = codec.AppendBytes(append(dst, tagInboxToken), o.InboxToken[:])
 	}
 	return dst
 }
@@ -268,6 +276,11 @@ func (o *Options) setOption(tag byte, value []byte) error {
 			return fmt.Errorf("option %d is not a key and a hash", tag)
 		}
 		o.shared = (*sharedKey)(value)
+	case tagInboxToken:
+		if len(value) != len(o.InboxToken) {
+			return fmt.Errorf("option %d is not a token", tag)
+		}
+		o.InboxToken = [16]byte(value)
 	default:
 		if tag&tagCritical != 0 {
 			return fmt.Errorf("%w: critical option %d", ErrUnsupported, tag)

@@ -129,7 +129,7 @@ var hints = map[wire.Code]string{
 	wire.CodeTooLarge: "A body is limited to 1 MiB, and a mailbox may have a lower limit: sealmq mailbox show NAME",
 	wire.CodePaused: "The owner of the mailbox has paused sending to it. Try again later, or have the owner run: " +
 		"sealmq mailbox set NAME pause=none",
-	wire.CodeIDConflict: "This idempotency key was already used with a different body. Use a new key",
+	wire.CodeIDConflict: "The first message with this key was stored. Use a new key only for a different message",
 	wire.CodeLeaseLost: "The lease expired, or the message was settled under another lease. It will be redelivered " +
 		"unless it was acknowledged or removed, for example by a purge. For slow work, request a longer lease or " +
 		"extend the lease before it expires",

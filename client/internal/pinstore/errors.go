@@ -103,6 +103,13 @@ func (c *Claim) Unsigned(reason, hint string) *errs.Error {
 	return e
 }
 
+// NoHeirOf returns the error for an owner that may not get a message which was sealed to another name or key.
+func (c *Claim) NoHeirOf(name string, key [32]byte) *errs.Error {
+	reason := fmt.Sprintf("owns the mailbox, but the message was first sent to %q with the key %s", name,
+		envelope.Fingerprint(key))
+	return c.newRefusal(reason, "If a restore has brought back an earlier key, start the mailbox's receivers")
+}
+
 // Lapsed is like Unsigned, for an owner whose title has stopped working.
 func (c *Claim) Lapsed(reason, hint string) *errs.Error {
 	e := c.newRefusal(reason, "If NAME has left, end its title with sealmq org withdraw. "+hint)

@@ -13,7 +13,7 @@ export const USUAL_HINTS = {
   unavailable: "Too few nodes may be running. Check them with: sealmq status",
   full: "Wait for receivers to catch up, raise the mailbox's limit, or free disk space on the nodes",
   session_limit: "This identity has too many sessions with the mailbox. Wait for old ones to expire",
-  id_conflict: "This idempotency key was already used with a different body. Use a new key",
+  id_conflict: "The first message with this key was stored. Use a new key only for a different message",
   lease_lost: "The lease expired, or the message was settled under another lease. It will be redelivered unless it was acknowledged or removed, for example by a purge. For slow work, request a longer lease or extend the lease before it expires",
   wrong_cluster: "The node at this address belongs to a different cluster. Check the context",
   paused: "The owner of the mailbox has paused sending to it. Try again later, or have the owner run: sealmq mailbox set NAME pause=none",
