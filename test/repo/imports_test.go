@@ -93,6 +93,7 @@ var arrows = map[string][]string{
 	"test/testkit/clockbuild": {}, // only tests import it
 	"test/testkit/crashfs":    {"raftlog/journal", "storage/diskfs", "test/testkit"},
 	"test/testkit/doctable":   {},
+	"test/testkit/pgtest":     {"test/testkit"},
 	"test/testkit/released":   {},
 
 	"cmd/internal/cli": {

@@ -1,0 +1,139 @@
+package pgtest
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/sealmq/sealmq/test/testkit"
+)
+
+// nobody is the user and group of the programs if the test runs as root, which PostgreSQL and PgBouncer refuse.
+const nobody = 65534
+
+const startTimeout = 2 * time.Minute
+
+// findProgramDir returns the directory of PostgreSQL's programs, or "". Debian keeps them off the PATH.
+var findProgramDir = sync.OnceValue(func() string {
+	if path, err := exec.LookPath("initdb"); err == nil {
+		if path, err = filepath.EvalSymlinks(path); err == nil {
+			return filepath.Dir(path)
+		}
+	}
+	paths, _ := filepath.Glob("/usr/lib/postgresql/*/bin/initdb")
+	if len(paths) == 0 {
+		return ""
+	}
+	return filepath.Dir(paths[len(paths)-1])
+})
+
+func findProgram(name string) string { return filepath.Join(findProgramDir(), name) }
+
+func needPostgres(tb testing.TB) {
+	tb.Helper()
+	if findProgramDir() == "" {
+		testkit.CannotRun(tb, "this test needs PostgreSQL")
+	}
+}
+
+// makeDir makes a temporary directory that belongs to the programs' user.
+func makeDir() (string, error) {
+	dir, err := os.MkdirTemp("", "sealmq-postgres-")
+	if err != nil {
+		return "", err
+	}
+	return dir, handOver(dir)
+}
+
+func writeFile(path, text string) error {
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		return err
+	}
+	return handOver(path)
+}
+
+func handOver(path string) error {
+	if os.Geteuid() != 0 {
+		return nil
+	}
+	return os.Chown(path, nobody, nobody)
+}
+
+// newCommand returns a command without the test's environment, whose PG variables could lead to another server.
+func newCommand(program string, arguments ...string) *exec.Cmd {
+	command := exec.Command(program, arguments...)
+	command.Dir = "/"
+	command.Env = []string{"PATH=/usr/bin:/bin", "LC_ALL=C", "PGCONNECT_TIMEOUT=30"}
+	dropPrivileges(command)
+	return command
+}
+
+// runProgram runs one of PostgreSQL's programs, and returns its output without the last newline.
+func runProgram(name string, arguments ...string) (string, error) {
+	var stderr bytes.Buffer
+	command := newCommand(findProgram(name), arguments...)
+	command.Stderr = &stderr
+	output, err := command.Output()
+	if err != nil {
+		return "", fmt.Errorf("%s: %w: %s", name, err, &stderr)
+	}
+	return strings.TrimSuffix(string(output), "\n"), nil
+}
+
+// A process is a running server.
+type process struct {
+	command    *exec.Cmd
+	logFile    string
+	stopSignal syscall.Signal
+	ended      chan struct{}
+}
+
+func startProcess(command *exec.Cmd, logFile string, stopSignal syscall.Signal) (*process, error) {
+	log, err := os.OpenFile(logFile, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	defer log.Close()
+	command.Stdout, command.Stderr = log, log
+	stopWithParent(command, stopSignal)
+	if err := command.Start(); err != nil {
+		return nil, err
+	}
+	p := &process{command: command, logFile: logFile, stopSignal: stopSignal, ended: make(chan struct{})}
+	go func() {
+		command.Wait()
+		close(p.ended)
+	}()
+	return p, nil
+}
+
+// awaitAnswer waits until the process answers a query at this URL.
+func (p *process) awaitAnswer(databaseURL string) error {
+	deadline := time.After(startTimeout)
+	for {
+		_, err := runSQL(databaseURL, "SELECT 1")
+		if err == nil {
+			return nil
+		}
+		select {
+		case <-time.After(50 * time.Millisecond):
+			continue
+		case <-p.ended:
+		case <-deadline:
+		}
+		log, _ := os.ReadFile(p.logFile)
+		return fmt.Errorf("%s has not started: %w\n%s", p.command.Path, err, log)
+	}
+}
+
+func (p *process) stop() {
+	p.command.Process.Signal(p.stopSignal)
+	<-p.ended
+}
