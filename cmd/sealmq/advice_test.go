@@ -32,7 +32,9 @@ var dangers = map[string]string{
 	"backup prune": deletes, "mailbox label --clear": deletes, "clock confirm": deletes,
 	"account rm": deletes, "account reset": deletes + "|" + replaces, "grant rm": deletes, "quota rm": deletes,
 	"address rm": deletes, "trust rm": deletes, "trust org rm": deletes, "service rm": deletes, "node rm": deletes,
-	"service apply --prune": deletes,
+	"service apply --prune": deletes, "outbox drop": deletes,
+
+	"outbox accept": `accept the loss|is intended`, "outbox retry --accept-owner": `may read`,
 
 	"org withdraw": deletes + `|\bend\b`, "block": `\bend\b|shut out`, "renew --retire": `\b(end|stop|expire)\b`,
 	"upgrade finish": `roll(ed)? ?back`, "recover": `\blose\b`,
@@ -54,7 +56,7 @@ var harmless = []string{
 	"dev", "export", "grant add", "id new", "id pack", "id passphrase", "id sign", "import", "init", "issuer new",
 	"job install", "key new", "key rotate", "kubernetes roll", "kubernetes secrets", "login", "mailbox create",
 	"mailbox label", "mailbox retry", "mailbox set", "node add", "node adopt", "node bundle", "node cancel",
-	"node install",
+	"node install", "outbox init", "outbox relay", "outbox resend", "outbox retry",
 	"node restart-all", "org adopt", "org enforce", "org init", "org renew", "org upload", "publish", "quota set",
 	"receipt update", "renew", "send", "server", "service add", "service apply", "service export", "service request",
 	"service update", "sidecar", "trust allow-earlier", "trust org add", "unblock", "unpack",

@@ -16,6 +16,7 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/command/mailbox"
 	"github.com/sealmq/sealmq/cmd/internal/command/message"
 	"github.com/sealmq/sealmq/cmd/internal/command/node"
+	"github.com/sealmq/sealmq/cmd/internal/command/outbox"
 	"github.com/sealmq/sealmq/cmd/internal/command/sidecar"
 	"github.com/sealmq/sealmq/manage/api"
 )
@@ -73,7 +74,7 @@ func newRoot(a *cli.App) *cobra.Command {
 		message.NewSendCommand(a), message.NewPublishCommand(a), message.NewWorkCommand(a), sidecar.NewCommand(a),
 		message.NewPeekCommand(a), mailbox.NewDeadCommand(a), cluster.NewStatusCommand(a), cluster.NewDoctorCommand(a))
 	addCommands(root, "use", message.NewRecvCommand(a), message.NewAckCommand(a), message.NewNackCommand(a),
-		message.NewExtendCommand(a), message.NewReplayCommand(a), mailbox.NewScheduledCommand(a),
+		message.NewExtendCommand(a), message.NewReplayCommand(a), outbox.NewCommand(a), mailbox.NewScheduledCommand(a),
 		mailbox.NewUploadCommand(a), mailbox.NewExportCommand(a), mailbox.NewImportCommand(a),
 		mailbox.NewUnpackCommand(a), mailbox.NewErasureCommand(a), message.NewReceiptCommand(a))
 	addCommands(root, "run", dev.NewInitCommand(a), node.NewConfigCommand(a),

@@ -113,6 +113,7 @@ var arrows = map[string][]string{
 	"cmd/internal/command/mailbox":    {"cmd/internal/cli"},
 	"cmd/internal/command/message":    {"cmd/internal/cli", "cmd/internal/program"},
 	"cmd/internal/command/node":       {"cmd/internal/cli"},
+	"cmd/internal/command/outbox":     {"cmd/internal/cli", "outbox"},
 	"cmd/internal/command/sidecar":    {"cmd/internal/cli", "cmd/internal/program", "sidecar"},
 	"cmd/internal/install":            {"manage/nodeconfig", "manage/provision"},
 	"cmd/internal/kubectl":            {"manage/fail", "manage/local"},
@@ -121,9 +122,11 @@ var arrows = map[string][]string{
 		"cmd/internal/command/access", "cmd/internal/command/backup", "cmd/internal/command/bench",
 		"cmd/internal/command/cluster", "cmd/internal/command/console", "cmd/internal/command/dev",
 		"cmd/internal/command/kubernetes", "cmd/internal/command/mailbox", "cmd/internal/command/message",
-		"cmd/internal/command/node", "cmd/internal/command/sidecar",
+		"cmd/internal/command/node", "cmd/internal/command/outbox", "cmd/internal/command/sidecar",
 	},
 	"cmd/sealmq-web": {"web"},
+
+	"outbox": {"manage/fail"},
 
 	"sidecar": {
 		"internal/sys/ingress", "internal/sys/throttle", "sidecar/backend", "sidecar/push", "sidecar/rest",

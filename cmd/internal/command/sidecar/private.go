@@ -74,7 +74,7 @@ func (s *command) startPrivate(home *privateDirectory) (*sidecar.Sidecar, error)
 		return nil, err
 	}
 	s.config.Socket, s.config.Client.FallbackPins = home.socketPath(), pins
-	s.config.Log = cli.NewLogger(newDroppingWriter(s.Out.Stderr), "json", s.logLevel())
+	s.config.Log = cli.NewLogger(newDroppingWriter(s.Out.Stderr), "json", s.LogLevel())
 	return sidecar.Start(s.config)
 }
 

@@ -4,7 +4,6 @@ package sidecar
 import (
 	"context"
 	"errors"
-	"log/slog"
 	"os"
 	"os/signal"
 	"syscall"
@@ -172,29 +171,13 @@ func (s *command) configure() (err error) {
 		return err
 	}
 	cfg.Client.Passphrase = cli.AskPassphraseOnce()
-	file, c, err := s.IdentityFile()
+	file, err := s.ServiceIdentityFile("a sidecar") // An operator's token would let an application delete any mailbox.
 	if err != nil {
 		return err
 	}
-	// An operator cannot send or receive, and its token would let an application delete any mailbox.
-	if c != nil && c.Name.Principal() != c.Name.ID {
-		return fail.WithHint(fail.Usage("%s is not a service, so it cannot have a sidecar", c.Name.Principal()),
-			"pass a service's credentials file with --context. To create one: "+
-				"sealmq service add NAME --out NAME.creds")
-	}
-	cfg.IdentityFile, cfg.Timeout, cfg.Log = file, s.Timeout, cli.NewLogger(s.Out.Stderr, "auto", s.logLevel())
+	cfg.IdentityFile, cfg.Timeout, cfg.Log = file, s.Timeout, cli.NewLogger(s.Out.Stderr, "auto", s.LogLevel())
 	s.warnOfMisplacedTokens()
 	return nil
-}
-
-func (s *command) logLevel() *slog.LevelVar {
-	var level slog.LevelVar
-	if s.Out.Verbose {
-		level.Set(slog.LevelDebug)
-	} else if s.Out.Quiet {
-		level.Set(slog.LevelError)
-	}
-	return &level
 }
 
 func (s *command) run(ctx context.Context) error {

@@ -1,0 +1,134 @@
+package clidoc
+
+import (
+	"strings"
+
+	"github.com/sealmq/sealmq/internal/human"
+	"github.com/sealmq/sealmq/manage/api"
+)
+
+// OutboxInit is the result of "outbox init".
+type OutboxInit struct {
+	Kind    string `json:"kind"`
+	Schema  string `json:"schema"`
+	Created bool   `json:"created"`
+	SQL     string `json:"sql,omitempty"` // with --print
+}
+
+func (d OutboxInit) Render(p *api.Page) {
+	switch {
+	case d.SQL != "":
+		p.Line("%s", strings.TrimSuffix(d.SQL, "\n"))
+	case d.Created:
+		p.Line("created the outbox and the inbox in the schema %s", d.Schema)
+	default:
+		p.Line("the schema %s already has the outbox and the inbox", d.Schema)
+	}
+}
+
+// OutboxChange counts the rows that a command has retried, dropped or resent.
+type OutboxChange struct {
+	Kind     string `json:"kind"`
+	Action   string `json:"action"`
+	Rows     int64  `json:"rows"`
+	SentRows int64  `json:"sent_rows"` // that drop has deleted too
+}
+
+func (d OutboxChange) Render(p *api.Page) {
+	if d.Action == "drop" {
+		p.Line("rows dropped: %s unsent, %s sent", human.Count(d.Rows), human.Count(d.SentRows))
+		return
+	}
+	p.Line("rows to %s: %s", d.Action, human.Count(d.Rows))
+}
+
+// OutboxStatus describes what waits in an outbox.
+type OutboxStatus struct {
+	Kind         string              `json:"kind"`
+	OK           bool                `json:"ok"`
+	Relay        bool                `json:"relay"`   // a relay holds the lease
+	Waiting      int64               `json:"waiting"` // without the held rows
+	Held         int64               `json:"held"`
+	OldestS      int64               `json:"oldest_s"`
+	Expired      int64               `json:"expired"` // among the kept rows
+	Repair       *OutboxRepair       `json:"repair,omitempty"`
+	Loss         *OutboxLoss         `json:"loss,omitempty"`
+	Destinations []OutboxDestination `json:"destinations"`
+	Findings     []OutboxFinding     `json:"findings"`
+}
+
+// OutboxRepair is the last repair of a restore.
+type OutboxRepair struct {
+	At            api.Time `json:"at"`
+	RecoveryPoint api.Time `json:"recovery_point"` // null if it is unknown
+	Exact         bool     `json:"exact"`
+	Rows          int64    `json:"rows"`
+}
+
+// OutboxLoss is the period of the pruned rows that a backup may lack.
+type OutboxLoss struct {
+	From  api.Time `json:"from"` // null if it has no beginning
+	Until api.Time `json:"until"`
+}
+
+// OutboxDestination describes the unsent rows of a mailbox or topic.
+type OutboxDestination struct {
+	Destination string          `json:"destination"`
+	Waiting     int64           `json:"waiting"`
+	Held        int64           `json:"held"`
+	OldestS     int64           `json:"oldest_s"`
+	Problem     string          `json:"problem"` // the code of the first problem
+	Problems    []OutboxProblem `json:"problems"`
+}
+
+// OutboxProblem says why rows are held, or why their destination waits.
+type OutboxProblem struct {
+	Code    string     `json:"code"`
+	Detail  string     `json:"detail"`
+	Held    bool       `json:"held"`
+	Rows    int64      `json:"rows"`
+	FirstID api.Uint64 `json:"first_id"`
+}
+
+// OutboxFinding is a reason why the status fails.
+type OutboxFinding struct {
+	Code string `json:"code"`
+	Text string `json:"text"`
+}
+
+func (d OutboxStatus) Render(p *api.Page) {
+	rows := [][]string{{"relay", "none"}, {"waiting", human.Count(d.Waiting)}, {"held", human.Count(d.Held)}}
+	if d.Relay {
+		rows[0][1] = "running"
+	}
+	if d.Expired > 0 {
+		rows = append(rows, []string{"expired", human.Count(d.Expired)})
+	}
+	if r := d.Repair; r != nil {
+		text := r.At.String() + ", " + human.Count(r.Rows) + " rows repeated"
+		if !r.Exact {
+			text += "; the backup is not known to be exact"
+		}
+		rows = append(rows, []string{"last repair", text})
+	}
+	p.Table(nil, rows)
+	if len(d.Destinations) > 0 {
+		p.Line("")
+	}
+	api.Tabulate(p, d.Destinations, "DESTINATION, WAITING, HELD, OLDEST, PROBLEM", func(to OutboxDestination) []string {
+		return []string{
+			to.Destination, human.Count(to.Waiting), human.Count(to.Held), human.Span(to.OldestS), to.Problem,
+		}
+	})
+	for _, to := range d.Destinations {
+		for _, problem := range to.Problems {
+			p.Line("\n%s, from row %s: %s", to.Destination, problem.FirstID, problem.Code)
+			for line := range strings.SplitSeq(problem.Detail, "\n") {
+				p.Line("  %s", line)
+			}
+		}
+	}
+	for _, f := range d.Findings {
+		p.Line("\n%s", f.Text)
+	}
+}

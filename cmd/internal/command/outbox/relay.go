@@ -1,0 +1,99 @@
+package outbox
+
+import (
+	"context"
+	"log/slog"
+	"net"
+	"net/http"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/cmd/internal/cli"
+	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/outbox"
+)
+
+const relayHelp = `Sends the rows of the outbox as the service of the context, until it gets a signal. Run two
+or more replicas: one works, and another takes over when its lease ends. The relay waits
+out outages of the database and of the cluster, and works through PgBouncer.
+
+Sent rows stay in the database, unencrypted, for the time in --keep. After a restore of the
+cluster, the relay repeats those that the backup may lack. So --keep must exceed the age
+of the oldest backup that you would restore.`
+
+// probeTimeout limits a request to the probes or the metrics.
+const probeTimeout = 15 * time.Second
+
+func (o *command) newRelay() *cobra.Command {
+	var config outbox.Config
+	var probeAddress string
+	c := &cobra.Command{
+		Use: "relay", Short: "Deliver the rows of the outbox", Long: relayHelp, Args: cobra.NoArgs,
+		Example: `  sealmq --context shop.creds outbox relay --probe-listen 127.0.0.1:7482`,
+		RunE: o.withDatabase(func(ctx context.Context, db *outbox.Database) error {
+			return o.runRelay(ctx, db, config, probeAddress)
+		}),
+	}
+	flags := c.Flags()
+	flags.DurationVar(&config.Keep, "keep", outbox.DefaultKeep, "how long sent rows are kept for a restore")
+	flags.Lookup("keep").DefValue = "7d"
+	flags.DurationVar(&config.Lease, "lease", outbox.DefaultLease, "how long a dead replica keeps the others waiting")
+	flags.DurationVar(&config.Poll, "poll", outbox.DefaultPoll, "the pause between two searches for new rows")
+	flags.StringArrayVar(&config.Owners, "owner", nil,
+		"also publish to the mailboxes of the identity `NAME`, even without a title (repeatable)")
+	flags.StringVar(&probeAddress, "probe-listen", "", "serve /livez, /readyz and /metrics on this `ADDRESS` without TLS")
+	return c
+}
+
+func checkConfig(config outbox.Config) error {
+	switch {
+	case config.Keep < outbox.MinKeep:
+		return fail.Usage("--keep must be at least %.0fm", outbox.MinKeep.Minutes())
+	case config.Lease < outbox.MinLease || config.Lease > outbox.MaxLease:
+		return fail.Usage("--lease must be between 1s and 1h")
+	case config.Poll < time.Millisecond:
+		return fail.Usage("--poll must be at least 1ms")
+	}
+	return nil
+}
+
+func (o *command) runRelay(ctx context.Context, db *outbox.Database, config outbox.Config, probeAddress string) error {
+	if err := checkConfig(config); err != nil {
+		return err
+	}
+	config.Log = cli.NewLogger(o.Out.Stderr, "auto", o.LogLevel())
+	c, err := o.connectLazily(ctx, config.Log)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	relay := outbox.NewRelay(db, c, config)
+	if probeAddress != "" {
+		listener, err := net.Listen("tcp", probeAddress)
+		if err != nil {
+			return fail.Usage("--probe-listen: %v", err)
+		}
+		server := &http.Server{
+			Handler: relay.Handler(), ReadTimeout: probeTimeout, WriteTimeout: probeTimeout, MaxHeaderBytes: 8 << 10,
+		}
+		defer server.Close()
+		go server.Serve(listener)
+		config.Log.Info("serving probes and metrics", "address", listener.Addr().String())
+	}
+	return relay.Run(ctx)
+}
+
+// connectLazily returns the client of the context's service, without waiting for a node.
+func (o *command) connectLazily(ctx context.Context, log *slog.Logger) (*client.Client, error) {
+	options, err := o.ClientOptions()
+	if err != nil {
+		return nil, err
+	}
+	if _, err := o.ServiceIdentityFile("an outbox"); err != nil {
+		return nil, err
+	}
+	options.Lazy, options.Logger, options.Passphrase = true, log, cli.AskPassphraseOnce()
+	return client.Connect(ctx, options)
+}

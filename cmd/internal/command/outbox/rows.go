@@ -1,0 +1,187 @@
+package outbox
+
+import (
+	"context"
+	"errors"
+	"strconv"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/sealmq/sealmq/cmd/internal/clidoc"
+	"github.com/sealmq/sealmq/manage/api"
+	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/manage/parse"
+	"github.com/sealmq/sealmq/outbox"
+	"github.com/sealmq/sealmq/wire"
+)
+
+// addDestinationFlag adds --to. It refuses an empty value, which would select every destination.
+func addDestinationFlag(c *cobra.Command, destination *string) {
+	c.Flags().Func("to", "only the rows for this `MAILBOX` or topic", func(text string) error {
+		*destination = text
+		return wire.CheckPattern(text)
+	})
+}
+
+func addSelectionFlags(c *cobra.Command, rows *outbox.Selection) {
+	addDestinationFlag(c, &rows.Destination)
+	c.Flags().Func("id", "only the row with this `NUMBER`", func(text string) (err error) {
+		if rows.ID, err = strconv.ParseInt(text, 10, 64); err != nil || rows.ID <= 0 {
+			return errors.New("it is not the number of a row")
+		}
+		return nil
+	})
+}
+
+func (o *command) reportChange(action string, rows, sentRows int64) error {
+	return o.Out.Document(clidoc.OutboxChange{Kind: "OutboxChange", Action: action, Rows: rows, SentRows: sentRows})
+}
+
+func (o *command) newRetry() *cobra.Command {
+	var rows outbox.Selection
+	var all, acceptOwner bool
+	c := &cobra.Command{
+		Use: "retry", Short: "Send held rows, and those that wait behind them", Args: cobra.NoArgs,
+		Long: `Releases held rows. Those whose mailbox was missing or replaced go to the mailbox that has
+its name now, so do not retry the rows of a mailbox that was erased.
+
+A row goes only to the owner that it was first meant for, or to that owner's successor.
+--accept-owner lets the present owner of the mailbox read the rows instead.`,
+		Example: `  sealmq outbox retry --to billing.orders
+  sealmq outbox retry --all`,
+		RunE: o.withDatabase(func(ctx context.Context, db *outbox.Database) error {
+			if all == (rows != outbox.Selection{}) {
+				return fail.Usage("choose the rows with --to or --id, or else pass --all")
+			} else if acceptOwner && rows.Destination == "" {
+				return fail.Usage("--accept-owner needs --to")
+			}
+			changed, err := db.Retry(ctx, rows, acceptOwner)
+			if err != nil {
+				return err
+			}
+			return o.reportChange("retry", changed, 0)
+		}),
+	}
+	addSelectionFlags(c, &rows)
+	c.Flags().BoolVar(&all, "all", false, "the held rows of all destinations")
+	c.Flags().BoolVar(&acceptOwner, "accept-owner", false, "also send to another owner than the one that a row has")
+	return c
+}
+
+func (o *command) newDrop() *cobra.Command {
+	var rows outbox.Selection
+	var onlyHeld bool
+	c := &cobra.Command{
+		Use: "drop --to MAILBOX", Short: "Delete the rows of a destination", Args: cobra.NoArgs,
+		Long: `Permanently deletes the rows of a mailbox or topic: those that wait, and those that were sent
+and kept. Run it when you erase a mailbox. With --held, it deletes only held rows, and the
+later rows of their keys go on without them.`,
+		Example: `  sealmq outbox drop --to billing.orders --held --yes
+  sealmq outbox drop --to patient.4711 --yes`,
+		RunE: o.withDatabase(func(ctx context.Context, db *outbox.Database) error {
+			if rows.Destination == "" {
+				return fail.Usage("missing --to MAILBOX")
+			}
+			if !o.Yes && !o.AskToContinue(ctx, "This permanently deletes rows for %s.", rows.Destination) {
+				return fail.Usage("this permanently deletes rows for %s: add --yes to confirm", rows.Destination)
+			}
+			dropped, err := db.Drop(ctx, rows, onlyHeld)
+			if err != nil {
+				return err
+			}
+			return o.reportChange("drop", dropped.Waiting, dropped.Sent)
+		}),
+	}
+	addSelectionFlags(c, &rows)
+	c.Flags().BoolVar(&onlyHeld, "held", false, "delete only the held rows")
+	return c
+}
+
+func addSinceFlag(c *cobra.Command, since *time.Time, usage string) {
+	c.Flags().Func("since", usage, func(text string) (err error) {
+		*since, err = parse.Since(text)
+		return err
+	})
+}
+
+func (o *command) newResend() *cobra.Command {
+	var since time.Time
+	var destination string
+	c := &cobra.Command{
+		Use: "resend --since TIME", Short: "Send kept rows again", Args: cobra.NoArgs,
+		Long: `Sends the kept rows again that were sent since a time. Use it after a loss that the relay
+cannot notice, such as a recovered group, a purge, or a restore of the receiver's database.
+Receivers with an inbox skip what they have handled. The repeats can arrive after newer
+messages of their keys.`,
+		Example: `  sealmq outbox resend --since 2h --to billing.orders`,
+		RunE: o.withDatabase(func(ctx context.Context, db *outbox.Database) error {
+			if since.IsZero() {
+				return fail.Usage("missing --since TIME")
+			}
+			resent, err := db.Resend(ctx, since, destination)
+			if err != nil {
+				return err
+			}
+			if !resent.PrunedUntil.IsZero() {
+				o.Out.Say("the rows that were sent until %s are already pruned", api.Time(resent.PrunedUntil))
+			}
+			if resent.Rows > 0 {
+				o.Out.Say("a mailbox ignores the rows that it has stored within its deduplication window, by default " +
+					"the last 10 minutes. To deliver those again too, repeat this command after that time")
+			}
+			return o.reportChange("resend", resent.Rows, 0)
+		}),
+	}
+	addSinceFlag(c, &since, "a `TIME`, or a span such as 2h")
+	addDestinationFlag(c, &destination)
+	return c
+}
+
+func (o *command) newAccept() *cobra.Command {
+	var loss, cluster bool
+	var since time.Time
+	c := &cobra.Command{
+		Use: "accept --loss|--cluster", Short: "Accept a loss or another cluster", Args: cobra.NoArgs,
+		Long: `--loss accepts that a restored backup may lack rows which were already pruned. The status
+fails until then, although the relay goes on.
+
+--cluster lets a relay go on that has stopped for another cluster, another service or an
+earlier incarnation. It repeats all kept rows there, or those that were sent since --since.
+Another service's messages have other inbox keys, so its repeats take effect twice.`,
+		Example: `  sealmq outbox accept --loss
+  sealmq outbox accept --cluster --since 1h`,
+		RunE: o.withDatabase(func(ctx context.Context, db *outbox.Database) error {
+			switch {
+			case loss == cluster:
+				return fail.Usage("pass either --loss or --cluster")
+			case cluster:
+				return o.acceptCluster(ctx, db, since)
+			case !since.IsZero():
+				return fail.Usage("--since needs --cluster")
+			}
+			period, err := db.AcceptLoss(ctx)
+			if err != nil {
+				return err
+			} else if period.Until.IsZero() {
+				return o.Out.Document(api.DoneOf("unchanged", "outbox: it reports no loss"))
+			}
+			return o.Out.Document(api.DoneOf("accepted", "the loss of rows that were sent "+describePeriod(period)))
+		}),
+	}
+	c.Flags().BoolVar(&loss, "loss", false, "accept the loss that the status names")
+	c.Flags().BoolVar(&cluster, "cluster", false, "accept the cluster and the service that the status names")
+	addSinceFlag(c, &since, "with --cluster, repeat only the rows that were sent since this `TIME`")
+	return c
+}
+
+func (o *command) acceptCluster(ctx context.Context, db *outbox.Database, since time.Time) error {
+	target, rows, err := db.AcceptTarget(ctx, since)
+	if err != nil {
+		return err
+	} else if target == (outbox.Target{}) {
+		return fail.NotFound("start the relay with the new credentials first", "no relay has stopped for another cluster")
+	}
+	o.Out.Say("the relay will send as %s", describeTarget(target))
+	return o.reportChange("resend", rows, 0)
+}

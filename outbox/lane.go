@@ -1,0 +1,215 @@
+package outbox
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/sys/beat"
+	"github.com/sealmq/sealmq/manage/fail"
+)
+
+const (
+	// A batch grows while it succeeds. After a stall it is small, so that a lane in trouble takes little memory.
+	minBatchRows, firstBatchRows, maxBatchRows = 8, 128, 2048
+	// batchBytesPerRow gives the limit of a batch's bodies. The last row may exceed that.
+	batchBytesPerRow = 1 << 10
+	// maxBatchBytes is the memory that a lane reserves before it knows the size of its batch.
+	maxBatchBytes = 6 << 20
+
+	// requestTimeout limits one attempt at the cluster.
+	requestTimeout     = 10 * time.Second
+	minPause, maxPause = 100 * time.Millisecond, 5 * time.Second
+)
+
+// A span is a range of numbers, with the snapshot of the poll that has found them. A row of the range that this
+// snapshot cannot see may have predecessors before the range, so it waits for its own poll.
+type span struct {
+	from, end int64
+	snapshot  string
+}
+
+func (s span) isEmpty() bool { return s.from >= s.end }
+
+// merge returns a span that also has the rows of a later poll.
+func (s span) merge(later span) span {
+	switch {
+	case later.isEmpty():
+		return s
+	case s.isEmpty():
+		return later
+	}
+	return span{min(s.from, later.from), max(s.end, later.end), later.snapshot}
+}
+
+// A lane relays the rows of one destination, in the order of their numbers.
+type lane struct {
+	*term
+	destination string
+
+	// The term's lock guards these.
+	running bool
+	news    span // from the polls since the lane last looked
+
+	rest  span // may have rows to send
+	limit int  // of the next batch's rows
+	pause time.Duration
+
+	// Of a mailbox:
+	binding *client.Binding
+	boundAt time.Time // zero until the binding is first used
+	strict  bool
+
+	// Of a topic:
+	missing map[string][]byte // see loadMissingSubscribers
+}
+
+// A stall is a reason why a row, and with it its whole lane, must try again later.
+type stall struct {
+	row   *row
+	cause error
+}
+
+func (s *stall) Error() string { return s.cause.Error() }
+
+// run relays batches until no row is left. An error of the database ends the term.
+func (l *lane) run() {
+	for l.takeNews() {
+		err := l.relayBatch()
+		if s := (*stall)(nil); errors.As(err, &s) {
+			err = l.waitOut(s)
+		}
+		if err != nil && !errors.Is(err, context.Canceled) {
+			l.end(err)
+		}
+	}
+}
+
+// takeNews adds the rows of the latest polls. If there is nothing to do, it marks the lane as idle and returns false.
+func (l *lane) takeNews() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.rest, l.news = l.rest.merge(l.news), span{}
+	l.running = !l.rest.isEmpty() && l.stopping.Err() == nil
+	return l.running
+}
+
+// relayBatch reads the next rows, and makes what progress it can with them.
+func (l *lane) relayBatch() error {
+	if err := l.memory.Acquire(l.stopping, maxBatchBytes); err != nil {
+		return err
+	}
+	rows, err := l.readBatch()
+	var bytes int64
+	for _, r := range rows {
+		bytes = min(bytes+int64(len(r.body)+len(r.headers)+rowOverheadBytes), maxBatchBytes)
+	}
+	l.memory.Release(maxBatchBytes - bytes)
+	defer l.memory.Release(bytes)
+	switch {
+	case err != nil:
+		return err
+	case len(rows) == 0:
+		l.rest = span{}
+		return nil
+	case slices.ContainsFunc(rows, (*row).hasExpired):
+		return l.setAsideExpired(slices.DeleteFunc(rows, func(r *row) bool { return !r.hasExpired() }))
+	case strings.ContainsAny(l.destination, "*>"):
+		return l.copyToSubscribers(rows)
+	}
+	return l.sendToMailbox(rows)
+}
+
+// spanSQL selects the rows of a span by the first four arguments, which restArguments returns.
+const spanSQL = `destination = $1 AND id >= $2 AND id < $3 AND pg_visible_in_snapshot(xid, $4::text::pg_snapshot)`
+
+func (l *lane) restArguments(more ...any) []any {
+	return append([]any{l.destination, l.rest.from, l.rest.end, l.rest.snapshot}, more...)
+}
+
+// readBatchSQL reads up to $6 rows and about $7 bytes that no held row precedes. That is one of their key, or any if
+// the mailbox is strict ($5). The expression for a key is that of the index outbox_held, and '!' follows ' ' in ASCII.
+const readBatchSQL = `
+	SELECT ` + rowColumns + ` FROM (
+		SELECT *, sum(octet_length(body)) OVER (ORDER BY id ROWS UNBOUNDED PRECEDING) AS bytes FROM (
+			SELECT * FROM {schema}.outbox AS o WHERE ` + spanSQL + ` AND NOT held AND NOT id > ANY (
+				SELECT id FROM {schema}.outbox WHERE held AND destination || ' ' || coalesce(order_key, '')
+					BETWEEN o.destination || CASE WHEN $5 THEN ' ' ELSE ' ' || o.order_key END
+					AND o.destination || CASE WHEN $5 THEN '!' ELSE ' ' || o.order_key END
+			) ORDER BY id LIMIT $6
+		) AS next
+	) AS counted WHERE bytes - octet_length(body) < $7 ORDER BY id`
+
+func (l *lane) readBatch() (batch []*row, err error) {
+	err = l.read(func(r *snapshotRead) {
+		r.queue(`SELECT set_config('enable_sort', 'off', true)`)
+		r.queue(readBatchSQL, l.restArguments(l.strict, l.limit, l.limit*batchBytesPerRow)...).
+			Query(func(rows pgx.Rows) (err error) {
+				batch, err = pgx.CollectRows(rows, scanRow)
+				return err
+			})
+	})
+	return batch, err
+}
+
+// advancePast notes that all rows up to one have left the outbox or are held, and lets the next batch grow.
+func (l *lane) advancePast(r *row) {
+	if l.pause > minPause {
+		l.Log.Info("a destination takes rows again")
+	}
+	l.rest.from, l.pause, l.limit = r.id+1, 0, min(4*l.limit, maxBatchRows)
+}
+
+// moveToSent moves rows to outbox_sent. A repair chooses rows by sent_at, so that is the later of both clocks.
+func (l *lane) moveToSent(tx transaction, rows []*row, expired bool) error {
+	if len(rows) == 0 {
+		return nil
+	}
+	_, err := tx.exec(`
+		WITH moved AS (DELETE FROM {schema}.outbox WHERE `+chosenRowsSQL+` RETURNING *)
+		INSERT INTO {schema}.outbox_sent (sent_at, expired, `+keptColumns+`)
+		SELECT greatest($4, now()), $5, `+keptColumns+` FROM moved`,
+		chooseRows(l.destination, rows, l.client.ClusterTime(), expired)...)
+	return err
+}
+
+func (l *lane) setAsideExpired(rows []*row) error {
+	if err := l.write(func(tx transaction) error { return l.moveToSent(tx, rows, true) }); err != nil {
+		return err
+	}
+	l.metrics.expired.Add(float64(len(rows)))
+	return nil
+}
+
+// markRow stores why a row was not sent, for "outbox status".
+func (l *lane) markRow(tx transaction, r *row, cause error, held bool) error {
+	code, detail := describeProblem(cause)
+	_, err := tx.exec(`UPDATE {schema}.outbox SET held = $4, problem = $5, problem_detail = $6 WHERE `+chosenRowsSQL,
+		chooseRows(l.destination, []*row{r}, held, code, detail)...)
+	return err
+}
+
+func describeProblem(cause error) (code, detail string) {
+	p := fail.Explain(cause)
+	return p.Code, strings.TrimSpace(p.Message + "\n" + p.Hint)
+}
+
+// waitOut records a stall and pauses. The first attempt does not count, because it may only have had an old binding.
+func (l *lane) waitOut(s *stall) error {
+	if err := l.checkIncarnation(); err != nil || l.stopping.Err() != nil {
+		return err
+	}
+	if code, _ := describeProblem(s.cause); l.pause > 0 && code != s.row.problem {
+		if err := l.write(func(tx transaction) error { return l.markRow(tx, s.row, s.cause, false) }); err != nil {
+			return err
+		}
+		l.Log.Warn("a destination takes no rows; see sealmq outbox status", "code", code)
+	}
+	l.binding, l.limit, l.pause = nil, minBatchRows, min(max(2*l.pause, minPause), maxPause)
+	return beat.Sleep(l.stopping, l.pause)
+}

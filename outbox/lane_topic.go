@@ -1,0 +1,84 @@
+package outbox
+
+import (
+	"context"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/sealmq/sealmq/client"
+)
+
+// One transaction makes about this many copies at most, with about this many bytes, or else the copies of one row.
+const (
+	maxCopies    = 8192
+	maxCopyBytes = 16 << 20
+)
+
+// loadMissingSubscribers gives the lane of each topic the mailboxes for which copies wait, with their IDs. Each gets
+// further copies until a listing shows it. A subscriber that a restore has undone thus misses no later row.
+func (t *term) loadMissingSubscribers(tx transaction) error {
+	rows, _ := tx.Query(tx.ctx, qualify(`SELECT DISTINCT ON (topic, destination) topic, destination, mailbox_id
+		FROM {schema}.outbox WHERE topic IS NOT NULL`, tx.schema))
+	var topic, mailbox string
+	var id []byte
+	_, err := pgx.ForEachRow(rows, []any{&topic, &mailbox, &id}, func() error {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		l := t.findLaneLocked(topic)
+		if l.missing == nil {
+			l.missing = map[string][]byte{}
+		}
+		l.missing[mailbox] = slices.Clone(id)
+		return nil
+	})
+	return err
+}
+
+// copyToSubscribers replaces the leading rows of a topic by a copy for each subscriber. The copies keep the number and
+// the token, and their lanes check each owner. The rows were read before the listing, so no subscriber misses one.
+func (l *lane) copyToSubscribers(rows []*row) error {
+	ctx, stop := context.WithTimeout(l.stopping, requestTimeout)
+	defer stop()
+	listed, err := l.client.Subscribers(ctx, l.destination, l.Owners...)
+	if err != nil {
+		return &stall{rows[0], err}
+	} else if err := l.checkIncarnation(); err != nil {
+		return err
+	}
+	mailboxes, ids := l.addMissingSubscribers(listed)
+	bytes := 0
+	for i, r := range rows {
+		if bytes += len(r.body) * len(mailboxes); i > 0 && (bytes > maxCopyBytes || i*len(mailboxes) >= maxCopies) {
+			rows = rows[:i]
+			break
+		}
+	}
+	err = l.write(func(tx transaction) error {
+		_, err := tx.exec(`
+			WITH copied AS (DELETE FROM {schema}.outbox WHERE `+chosenRowsSQL+` RETURNING *)
+			INSERT INTO {schema}.outbox (destination, mailbox_id, topic, id, token, created_at, `+contentColumns+`)
+			OVERRIDING SYSTEM VALUE SELECT s.name, s.mailbox_id, $1, id, token, created_at, `+contentColumns+`
+			FROM copied, unnest($4::text[], $5::bytea[]) AS s (name, mailbox_id)`,
+			chooseRows(l.destination, rows, mailboxes, ids)...)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	l.advancePast(rows[len(rows)-1])
+	l.limit = min(l.limit, max(maxCopies/len(mailboxes), minBatchRows))
+	return nil
+}
+
+// addMissingSubscribers returns the names and IDs of the mailboxes that get copies.
+func (l *lane) addMissingSubscribers(listed []client.Subscriber) (mailboxes []string, ids [][]byte) {
+	for _, s := range listed {
+		delete(l.missing, s.Mailbox)
+		mailboxes, ids = append(mailboxes, s.Mailbox), append(ids, s.ID[:])
+	}
+	for mailbox, id := range l.missing {
+		mailboxes, ids = append(mailboxes, mailbox), append(ids, id)
+	}
+	return mailboxes, ids
+}

@@ -1,0 +1,54 @@
+package outbox
+
+import (
+	"time"
+
+	"github.com/sealmq/sealmq/internal/sys/beat"
+)
+
+const (
+	pruneEvery     = time.Minute
+	pruneBatchRows = 2000
+)
+
+// keepPruning deletes the sent rows that are older than Keep, until the relay stops. It pauses while the cluster is in
+// trouble, because a restore may follow.
+func (t *term) keepPruning() {
+	var from time.Time // Dead rows before this need not be read again.
+	for t.stopping.Err() == nil {
+		pruned := 0
+		if t.client.Health().Err == nil && t.checkIncarnation() == nil {
+			var err error
+			if pruned, err = t.pruneBatch(&from); err != nil {
+				t.end(err)
+			}
+		}
+		if pruned < pruneBatchRows {
+			beat.Sleep(t.stopping, pruneEvery)
+		}
+	}
+}
+
+// pruneBatch deletes the oldest sent rows, and advances from. Both the cluster's clock and the database's must find a
+// row old enough.
+func (t *term) pruneBatch(from *time.Time) (pruned int, err error) {
+	err = t.write(func(tx transaction) error {
+		var last, lastSent *time.Time
+		err := tx.queryRow(`
+			WITH pruned AS (
+				DELETE FROM {schema}.outbox_sent WHERE ctid = ANY (ARRAY (
+					SELECT ctid FROM {schema}.outbox_sent
+					WHERE sent_at >= $1 AND sent_at < least($2, now()) - $3::interval ORDER BY sent_at LIMIT $4
+				)) RETURNING sent_at, expired
+			)
+			SELECT count(*), max(sent_at), max(sent_at) FILTER (WHERE NOT expired) FROM pruned`,
+			*from, t.client.ClusterTime(), t.Keep, pruneBatchRows).Scan(&pruned, &last, &lastSent)
+		if err != nil || pruned == 0 {
+			return err
+		}
+		*from = *last
+		_, err = tx.exec(`UPDATE {schema}.outbox_state SET pruned_until = greatest(pruned_until, $1)`, lastSent)
+		return err
+	})
+	return pruned, err
+}

@@ -1,0 +1,108 @@
+package outbox
+
+import (
+	"encoding/json"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/sealmq/sealmq/client"
+)
+
+// A row is a waiting message.
+type row struct {
+	id    int64
+	token [16]byte
+
+	body, headers                   []byte
+	contentType, orderKey, priority string
+	traceparent, tracestate         string
+	delayLeft, ttlLeft              *float64 // in seconds, when the row was read
+
+	isCopy    bool // of a topic's row
+	mailboxID []byte
+	owner     client.BoundOwner // zero before the first send
+	problem   string
+}
+
+// rowOverheadBytes is about the memory of a row without its body and headers.
+const rowOverheadBytes = 512
+
+// rowColumns are the columns that scanRow reads. A repeat must not restart the delay or the TTL, so both count from the
+// INSERT.
+const rowColumns = `id, token, body, headers::text, coalesce(content_type, ''), coalesce(order_key, ''),
+	coalesce(priority, ''), coalesce(traceparent, ''), coalesce(tracestate, ''),
+	date_part('epoch', delay) - date_part('epoch', now() - created_at),
+	date_part('epoch', ttl) - date_part('epoch', now() - created_at),
+	topic IS NOT NULL, mailbox_id, coalesce(owner, ''), owner_key, owner_since, coalesce(problem, '')`
+
+func scanRow(from pgx.CollectableRow) (*row, error) {
+	r := new(row)
+	var key []byte
+	var since *time.Time
+	err := from.Scan(&r.id, &r.token, &r.body, &r.headers, &r.contentType, &r.orderKey, &r.priority, &r.traceparent,
+		&r.tracestate, &r.delayLeft, &r.ttlLeft, &r.isCopy, &r.mailboxID, &r.owner.Name, &key, &since, &r.problem)
+	copy(r.owner.Key[:], key)
+	if since != nil {
+		r.owner.Since = *since
+	}
+	return r, err
+}
+
+func (r *row) hasExpired() bool { return r.ttlLeft != nil && *r.ttlLeft <= 0 }
+
+var priorities = map[string]client.Priority{
+	"low": client.PriorityLow, "high": client.PriorityHigh, "urgent": client.PriorityUrgent,
+}
+
+// appendOptions appends the options with which the row is sent. It fails only for a row that has bypassed the trigger.
+func (r *row) appendOptions(options []client.SendOption) ([]client.SendOption, error) {
+	options = append(options, client.InboxToken(r.token))
+	if r.headers != nil {
+		var headers client.Headers
+		if json.Unmarshal(r.headers, &headers) != nil {
+			return nil, &client.Error{Code: client.CodeBadRequest, Detail: "headers must be an object of strings"}
+		}
+		options = append(options, client.WithHeaders(headers))
+	}
+	if r.traceparent != "" {
+		options = append(options, client.Header("traceparent", r.traceparent))
+	}
+	if r.tracestate != "" {
+		options = append(options, client.Header("tracestate", r.tracestate))
+	}
+	if r.contentType != "" {
+		options = append(options, client.ContentType(r.contentType))
+	}
+	if r.orderKey != "" {
+		options = append(options, client.OrderKey(r.orderKey))
+	}
+	if priority, isSet := priorities[r.priority]; isSet {
+		options = append(options, client.WithPriority(priority))
+	}
+	if r.delayLeft != nil {
+		options = append(options, client.After(durationOf(*r.delayLeft)))
+	}
+	if r.ttlLeft != nil {
+		options = append(options, client.TTL(max(durationOf(*r.ttlLeft), time.Minute)))
+	}
+	return options, nil
+}
+
+// durationOf converts seconds that are left, without an overflow.
+func durationOf(seconds float64) time.Duration {
+	const century = 100 * 365 * 24 * 3600
+	return time.Duration(min(max(seconds, 0), century) * float64(time.Second))
+}
+
+// chosenRowsSQL selects rows by the first three arguments, which chooseRows returns. Numbers repeat after a restore of
+// the database, but tokens do not.
+const chosenRowsSQL = `destination = $1 AND id = ANY ($2) AND token = ANY ($3)`
+
+func chooseRows(destination string, rows []*row, more ...any) []any {
+	ids, tokens := make([]int64, len(rows)), make([][16]byte, len(rows))
+	for i, r := range rows {
+		ids[i], tokens[i] = r.id, r.token
+	}
+	return append([]any{destination, ids, tokens}, more...)
+}

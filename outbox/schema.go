@@ -1,0 +1,123 @@
+package outbox
+
+import (
+	"context"
+	_ "embed"
+	"fmt"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/sealmq/sealmq/manage/fail"
+)
+
+// DefaultSchema is the schema of the tables unless the user names another.
+const DefaultSchema = "sealmq"
+
+// schemaVersion is the version of the tables that this build creates and uses.
+const schemaVersion = 1
+
+//go:embed schema.sql
+var tablesSQL string
+
+const (
+	// applicationColumns are the columns that an application may set.
+	applicationColumns = "destination, " + contentColumns
+	contentColumns     = "body, content_type, headers, order_key, delay, ttl, priority, traceparent, tracestate"
+	// keptColumns are the columns that a row keeps when it moves between outbox and outbox_sent.
+	keptColumns = applicationColumns + ", id, token, created_at, topic, mailbox_id, owner, owner_key, owner_since"
+)
+
+// Roles names the existing database roles that get access to the tables. An empty name gets no grant.
+type Roles struct{ Application, Relay string }
+
+// FormatSQL returns the statements with which [Database.Init] creates the tables and grants.
+func FormatSQL(schema string, roles Roles) (string, error) {
+	quoted, err := quoteName("--schema", schema)
+	if err != nil {
+		return "", err
+	}
+	grants, err := roles.formatGrants(quoted)
+	return qualify(tablesSQL, quoted) + grants, err
+}
+
+// formatGrants returns the GRANT statements for a quoted schema.
+func (r Roles) formatGrants(schema string) (string, error) {
+	var sql strings.Builder
+	for _, role := range []struct {
+		flag, name string
+		grants     []string
+	}{
+		{"--app-role", r.Application, []string{
+			"INSERT (" + applicationColumns + "),\n    SELECT (id) ON {schema}.outbox",
+			"SELECT, INSERT, DELETE ON {schema}.inbox",
+		}},
+		{"--relay-role", r.Relay, []string{
+			"SELECT, INSERT, UPDATE, DELETE ON {schema}.outbox, {schema}.outbox_sent",
+			"SELECT, UPDATE ON {schema}.outbox_state",
+		}},
+	} {
+		if role.name == "" {
+			continue
+		}
+		quoted, err := quoteName(role.flag, role.name)
+		if err != nil {
+			return "", err
+		}
+		fmt.Fprintf(&sql, "\nGRANT USAGE ON SCHEMA %s TO %s;\n", schema, quoted)
+		for _, grant := range role.grants {
+			fmt.Fprintf(&sql, "GRANT %s TO %s;\n", qualify(grant, schema), quoted)
+		}
+	}
+	return sql.String(), nil
+}
+
+// maxNameBytes is the length at which PostgreSQL cuts a name off.
+const maxNameBytes = 63
+
+// quoteName returns the value of a flag as an SQL identifier.
+func quoteName(flag, name string) (string, error) {
+	if name == "" || len(name) > maxNameBytes || !utf8.ValidString(name) ||
+		strings.ContainsFunc(name, unicode.IsControl) {
+		return "", fail.Usage("%s must be a name of 1 to %d bytes, without control characters", flag, maxNameBytes)
+	}
+	return pgx.Identifier{name}.Sanitize(), nil
+}
+
+// qualify puts a quoted schema into a statement.
+func qualify(sql, schema string) string { return strings.ReplaceAll(sql, "{schema}", schema) }
+
+// Init creates the tables unless they exist, and adds the grants. It reports whether it has created the tables.
+func (d *Database) Init(ctx context.Context, roles Roles) (created bool, err error) {
+	grants, err := roles.formatGrants(d.schema)
+	if err != nil {
+		return false, err
+	}
+	err = d.transact(ctx, func(tx transaction) error {
+		// Replicas of an application may all run this when they start.
+		if _, err := tx.exec(`SELECT pg_advisory_xact_lock(hashtext($1))`, "sealmq outbox "+d.schema); err != nil {
+			return err
+		}
+		var hasSchema bool
+		err := tx.queryRow(`SELECT to_regnamespace($1) IS NOT NULL, to_regclass($1 || '.outbox_state') IS NULL`,
+			d.schema).Scan(&hasSchema, &created)
+		if err != nil {
+			return err
+		}
+		sql := grants
+		if !created {
+			_, err = tx.readState("")
+		} else if hasSchema { // Even IF NOT EXISTS takes the right to create schemas.
+			sql = qualify(tablesSQL[strings.Index(tablesSQL, "CREATE TABLE"):], d.schema) + grants
+		} else {
+			sql = qualify(tablesSQL, d.schema) + grants
+		}
+		if err == nil && sql != "" {
+			_, err = tx.Exec(ctx, sql)
+		}
+		return err
+	})
+	return created, err
+}

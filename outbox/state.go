@@ -1,0 +1,81 @@
+package outbox
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/sealmq/sealmq/manage/fail"
+)
+
+// state is the row of outbox_state, without the term and its holder.
+type state struct {
+	history     history
+	isLeased    bool
+	prunedUntil time.Time // the newest sent_at of a pruned row; zero if there is none
+	now         time.Time // by the database's clock
+}
+
+// history says where the sent rows went. It is stored as JSON, and only the holder of the row's lock changes it.
+type history struct {
+	Target Target `json:"target,omitzero"`
+	// Left has the time at which the relays left each earlier incarnation of the cluster.
+	Left map[uint64]time.Time `json:"left,omitempty"`
+	// Offered is a target that a relay has refused to send to, until a person accepts it.
+	Offered Target `json:"offered,omitzero"`
+	Repair  Repair `json:"repair,omitzero"`
+	Loss    Period `json:"loss,omitzero"`
+}
+
+// Target is a service in an incarnation of a cluster. It is zero until a relay has run.
+type Target struct {
+	Cluster     string `json:"cluster"`
+	Incarnation uint64 `json:"incarnation,string"`
+	Service     string `json:"service"`
+}
+
+// Repair describes the last time that sent rows were moved back for another incarnation.
+type Repair struct {
+	At            time.Time `json:"at"`
+	RecoveryPoint time.Time `json:"recovery_point,omitzero"` // zero if it is unknown
+	Exact         bool      `json:"exact"`
+	Rows          int64     `json:"rows"`
+}
+
+// Period is a time in which rows were sent. From is zero if it has no beginning.
+type Period struct {
+	From  time.Time `json:"from,omitzero"`
+	Until time.Time `json:"until"`
+}
+
+// errNoState means that somebody has emptied the table.
+var errNoState = &fail.Error{
+	Exit: fail.ExitIntegrity, Code: "data", Message: "the table outbox_state has lost its row",
+	Hint: "put it back with INSERT INTO outbox_state (version) VALUES (1), and if the cluster was restored meanwhile, " +
+		"run: sealmq outbox resend",
+}
+
+// readState reads the state, and checks the version of the tables. clauses follow FROM, and can select or lock the row.
+func (t transaction) readState(clauses string, args ...any) (s state, err error) {
+	var version int
+	err = t.queryRow(`SELECT version FROM {schema}.outbox_state`).Scan(&version)
+	if err == nil && version != schemaVersion {
+		return s, &fail.Error{
+			Exit: fail.ExitUsage, Code: "unsupported", Hint: "upgrade sealmq",
+			Message: fmt.Sprintf("the outbox has version %d, and this program knows only %d", version, schemaVersion),
+		}
+	} else if errors.Is(err, pgx.ErrNoRows) {
+		return s, errNoState
+	} else if err != nil {
+		return s, err
+	}
+	var prunedUntil *time.Time
+	err = t.queryRow(`SELECT history, coalesce(lease_until > clock_timestamp(), false), pruned_until, clock_timestamp()
+		FROM {schema}.outbox_state `+clauses, args...).Scan(&s.history, &s.isLeased, &prunedUntil, &s.now)
+	if prunedUntil != nil {
+		s.prunedUntil = *prunedUntil
+	}
+	return s, err
+}
