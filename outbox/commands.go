@@ -33,17 +33,23 @@ type Selection struct {
 // selectionSQL selects the rows of a [Selection], whose fields are the first two arguments.
 const selectionSQL = `($1 = '' OR $1 IN (destination, topic)) AND ($2::bigint = 0 OR id = $2)`
 
+// orphanedSQL selects the rows for a mailbox that a lane has found missing or replaced. That includes those which are not
+// held themselves, because they came behind a held row.
+const orphanedSQL = `(mailbox_id IS NOT NULL AND (destination, mailbox_id) IN (
+	SELECT DISTINCT destination, mailbox_id FROM {schema}.outbox
+	WHERE held AND problem IN ('` + problemMissing + `', '` + problemReplaced + `')))`
+
 // Retry releases held rows, and lets them go to the present mailbox of their name. With acceptOwner, all selected rows
 // may also go to an owner that is not the heir of their first one. It returns the number of rows that it has changed.
 func (d *Database) Retry(ctx context.Context, rows Selection, acceptOwner bool) (changed int64, err error) {
 	err = d.command(ctx, func(tx transaction, _ *state) (err error) {
 		changed, err = tx.exec(`
 			UPDATE {schema}.outbox SET held = false, problem = NULL, problem_detail = NULL,
-				mailbox_id = CASE WHEN problem = ANY ($4) THEN NULL ELSE mailbox_id END,
+				mailbox_id = CASE WHEN `+orphanedSQL+` THEN NULL ELSE mailbox_id END,
 				owner = CASE WHEN NOT $3 THEN owner END, owner_key = CASE WHEN NOT $3 THEN owner_key END,
 				owner_since = CASE WHEN NOT $3 THEN owner_since END
-			WHERE `+selectionSQL+` AND (held OR $3 AND owner IS NOT NULL)`,
-			rows.Destination, rows.ID, acceptOwner, []string{problemMissing, problemReplaced})
+			WHERE `+selectionSQL+` AND (held OR `+orphanedSQL+` OR $3 AND owner IS NOT NULL)`,
+			rows.Destination, rows.ID, acceptOwner)
 		return err
 	})
 	return changed, err
@@ -55,8 +61,8 @@ type Dropped struct{ Waiting, Sent int64 }
 // Drop deletes the selected rows, whether they wait or were sent. With onlyHeld, it deletes only held ones.
 func (d *Database) Drop(ctx context.Context, rows Selection, onlyHeld bool) (n Dropped, err error) {
 	err = d.command(ctx, func(tx transaction, _ *state) (err error) {
-		n.Waiting, err = tx.exec(`DELETE FROM {schema}.outbox WHERE `+selectionSQL+` AND (held OR NOT $3)`,
-			rows.Destination, rows.ID, onlyHeld)
+		n.Waiting, err = tx.exec(`DELETE FROM {schema}.outbox WHERE `+selectionSQL+`
+			AND (NOT $3 OR held OR `+orphanedSQL+`)`, rows.Destination, rows.ID, onlyHeld)
 		if err == nil && !onlyHeld {
 			n.Sent, err = tx.exec(`DELETE FROM {schema}.outbox_sent WHERE `+selectionSQL, rows.Destination, rows.ID)
 		}

@@ -49,9 +49,7 @@ func TestRestrictedRolesSendEveryColumnThroughAPooler(t *testing.T) {
 		!strings.HasPrefix(m.InboxKey(), "box sender t-") {
 		t.Errorf("%+v", m)
 	}
-	later := Try(client.Collect(s.Owner.Peek(ctx, "box", client.PeekOptions{
-		States: []client.MessageState{client.StateScheduled},
-	}))).In(t)
+	later := Try(client.Collect(s.Owner.Peek(ctx, client.PeekFilter{Mailbox: "box"}))).In(t)
 	if len(later) != 1 || time.Until(later[0].Until).Round(10*time.Minute) != 30*time.Minute ||
 		time.Until(later[0].Expires).Round(10*time.Minute) != 150*time.Minute {
 		t.Errorf("the delay and the TTL do not count from the INSERT: %+v", later)
@@ -134,7 +132,7 @@ func TestMailboxInTroubleHoldsOnlyItsOwnRows(t *testing.T) {
 
 func TestHopelessRowHoldsItsKeyOrItsStrictMailbox(t *testing.T) {
 	s, ctx := newSite(t, "box"), t.Context()
-	Try(s.Owner.CreateMailbox(ctx, "strict", client.OrderSetting(client.OrderStrict))).In(t)
+	Try(s.Owner.CreateMailbox(ctx, "strict", client.With(client.StrictOrderSetting(true)))).In(t)
 	var log bytes.Buffer
 	for _, mailbox := range []string{"box", "strict"} {
 		s.insert(mailbox, "a1 a2 a3 b1 1")

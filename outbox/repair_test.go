@@ -192,7 +192,7 @@ func TestRepeatsWaitWhileARestoreShowsAnEarlierKey(t *testing.T) {
 	s.restore(beforeRekey)
 	s.startRelay()
 	s.awaitBacklog("box 1 waiting 0 held other_owner")
-	Try(s.Owner.EnsureMailbox(ctx, "box")).In(t)
+	Try(s.Owner.EnsureMailboxes(ctx, client.MailboxSpec{Name: "box"})).In(t)
 	s.expect("box", "a1 a2")
 }
 

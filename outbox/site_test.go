@@ -156,7 +156,7 @@ func newSite(t *testing.T, mailboxes ...string) *site {
 func (s *site) connectSender() *client.Client {
 	s.ConnectSender().Close() // That writes the present addresses.
 	o := client.FromContext(filepath.Join(s.IDs, "sender.toml"))
-	o.Pins = client.MemoryPins()
+	o.Pins = client.NewPins()
 	return harness.Connect(s.T, o)
 }
 

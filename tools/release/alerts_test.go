@@ -140,3 +140,7 @@ func TestScrapingAndDashboard(t *testing.T) {
 	promtool(t, "check", "rules", "alerts.yml", path)
 	promtool(t, "check", "config", "--syntax-only", "prometheus.yml")
 }
+
+func TestOutboxAlerts(t *testing.T) {
+	promtool(t, "test", "rules", "outbox-alerts_test.yml")
+}

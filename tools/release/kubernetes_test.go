@@ -146,6 +146,24 @@ func TestSidecarPod(t *testing.T) {
 	}
 }
 
+func TestOutboxPod(t *testing.T) {
+	read, holds := documentReader(t), asserter(t)
+	var deployment apps.Deployment
+	must(t, decodeStrictly(read("../deploy/kubernetes-outbox.yaml"), &deployment))
+	holds(deployment.GroupVersionKind() == apps.SchemeGroupVersion.WithKind("Deployment"), "the kind is right")
+	holds(maps.Equal(deployment.Spec.Selector.MatchLabels, deployment.Spec.Template.Labels),
+		"the selector finds the pods")
+	pod := deployment.Spec.Template.Spec
+	relay, secret := pod.Containers[0], pod.Volumes[0].Secret
+	holds(slices.Contains(relay.Args, fmt.Sprint("--probe-listen=:", relay.Ports[0].ContainerPort)),
+		"the port of the probes is declared")
+	holds(relay.LivenessProbe.HTTPGet.Path == "/livez", "an outage restarts no pod")
+	holds(*secret.DefaultMode == 0o440 && pod.SecurityContext.FSGroup != nil, "the secret is accepted")
+	holds(strings.Contains(read("reference/outbox.md"), fmt.Sprintf("create secret generic %s --from-file=%s=shop.creds "+
+		"--from-file=%s=", secret.SecretName, secret.Items[0].Key, relay.Env[0].ValueFrom.SecretKeyRef.Key)),
+		"docs/reference/outbox.md makes the secret")
+}
+
 func TestWebPod(t *testing.T) {
 	read, holds := documentReader(t), asserter(t)
 	var (

@@ -25,6 +25,7 @@ contents:
   - {src: docs/deploy/sealmq-report.service, dst: /usr/lib/systemd/system/sealmq-report.service}
   - {src: docs/deploy/sealmq-report.timer, dst: /usr/lib/systemd/system/sealmq-report.timer}
   - {src: docs/deploy/sealmq-sidecar.service, dst: /usr/lib/systemd/system/sealmq-sidecar.service}
+  - {src: docs/deploy/sealmq-outbox.service, dst: /usr/lib/systemd/system/sealmq-outbox.service}
   - {src: docs/deploy/sealmq-web.service, dst: /usr/lib/systemd/system/sealmq-web.service}
   - {src: docs/deploy/sealmq.sysusers, dst: /usr/lib/sysusers.d/sealmq.conf}
   - {src: docs/deploy/sealmq.tmpfiles, dst: /usr/lib/tmpfiles.d/sealmq.conf}

@@ -12,6 +12,9 @@ if [ -z "$DPKG_ROOT" ] && [ -d /run/systemd/system ]; then
 	if systemctl --quiet is-active sealmq-sidecar; then
 		echo "sealmq: the sidecar is still running the old version. Restart it with: systemctl restart sealmq-sidecar"
 	fi
+	if systemctl --quiet is-active sealmq-outbox; then
+		echo "sealmq: the relay is still running the old version. Restart it with: systemctl restart sealmq-outbox"
+	fi
 	if systemctl --quiet is-active sealmq-web; then
 		echo "sealmq: sealmq-web is still running the old version. Restarting it signs everybody out."
 	fi

@@ -1,7 +1,7 @@
 #!/bin/sh
 # Stops the node, the other services and the timers, unless this is an upgrade. Keys, data and the users are never removed.
 set -e
-units="sealmq.service sealmq-sidecar.service sealmq-web.service
+units="sealmq.service sealmq-sidecar.service sealmq-outbox.service sealmq-web.service
 	sealmq-verify.timer sealmq-prune.timer sealmq-renew.timer sealmq-report.timer"
 case "$1" in
 remove | 0) # dpkg, rpm

@@ -28,7 +28,7 @@ func TestUnitFile(t *testing.T) {
 	for _, name := range []string{
 		"sealmq.service", "sealmq-verify.service", "sealmq-prune.service", "sealmq-renew.service",
 		"sealmq-sidecar.service", "sealmq-verify.timer", "sealmq-prune.timer", "sealmq-renew.timer",
-		"sealmq-report.service", "sealmq-report.timer", "sealmq-web.service",
+		"sealmq-report.service", "sealmq-report.timer", "sealmq-web.service", "sealmq-outbox.service",
 	} {
 		unit, path := h.Read(clitest.Path("deploy/"+name)), filepath.Join(h.Dir, name)
 		h.OK(os.WriteFile(path, []byte(strings.ReplaceAll(unit, "/usr/bin/sealmq", program)), 0o644))

@@ -1,0 +1,151 @@
+package outbox
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"log/slog"
+	"runtime"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/clienttest"
+	"github.com/sealmq/sealmq/test/testkit/pgtest"
+)
+
+const benchBodyBytes = 1024
+
+// A benchSite has three nodes with enforced names, and PostgreSQL with fsync. All run on this machine.
+type benchSite struct {
+	*tables
+	sender, receiver *client.Client
+}
+
+func newBenchSite(b *testing.B) *benchSite {
+	cluster := clienttest.StartWith(b, clienttest.Options{Nodes: 3, EnforceNames: true})
+	server := pgtest.Start(b, "fsync=on", "shared_buffers=256MB")
+	return &benchSite{newTables(b, server), cluster.Client("shop"), cluster.Client("billing")}
+}
+
+func (s *benchSite) createMailbox(name string) string {
+	if _, err := s.receiver.CreateMailbox(s.tb.Context(), name); err != nil {
+		s.tb.Fatal(err)
+	}
+	return name
+}
+
+// timeSender returns how long a plain Sender takes for a number of messages.
+func (s *benchSite) timeSender(mailbox string, n int) time.Duration {
+	ctx, stop := context.WithTimeout(s.tb.Context(), 10*time.Minute)
+	defer stop()
+	sender, body, began := s.sender.Sender(mailbox), make([]byte, benchBodyBytes), time.Now()
+	for range n {
+		sender.Send(ctx, body)
+	}
+	if err := sender.Flush(ctx); err != nil {
+		s.tb.Fatal(err)
+	}
+	return time.Since(began)
+}
+
+func (s *benchSite) fillOutbox(mailbox string, n int) {
+	s.exec(`TRUNCATE {schema}.outbox, {schema}.outbox_sent`)
+	s.exec(`INSERT INTO {schema}.outbox (destination, body) SELECT $1, $2 FROM generate_series(1, $3::int)`,
+		mailbox, make([]byte, benchBodyBytes), n)
+	s.exec(`CHECKPOINT`)
+}
+
+// timeRelay returns how long a relay takes from its start until the outbox is empty. It calls meanwhile at intervals.
+func (s *benchSite) timeRelay(mailbox string, meanwhile func()) time.Duration {
+	var last int64
+	if err := s.pool.QueryRow(s.tb.Context(), qualify(`SELECT max(id) FROM {schema}.outbox`, s.schema)).
+		Scan(&last); err != nil {
+		s.tb.Fatal(err)
+	}
+	began := time.Now()
+	relay := startRelay(s.tb, s.Database, s.sender, slog.New(slog.DiscardHandler))
+	defer relay.stop()
+	for s.count(fmt.Sprintf("{schema}.outbox WHERE destination = '%s' AND id = %d", mailbox, last)) > 0 {
+		meanwhile()
+		time.Sleep(20 * time.Millisecond)
+	}
+	return time.Since(began)
+}
+
+// BenchmarkDrain compares the relay with a plain Sender, in five alternating rounds.
+func BenchmarkDrain(b *testing.B) {
+	const rows = 100_000
+	s := newBenchSite(b)
+	for b.Loop() {
+		var ratios, rates []float64
+		for round := range 5 {
+			plain := s.timeSender(s.createMailbox(fmt.Sprint("plain", round)), rows)
+			mailbox := s.createMailbox(fmt.Sprint("relayed", round))
+			s.fillOutbox(mailbox, rows)
+			relayed := s.timeRelay(mailbox, func() {})
+			ratios, rates = append(ratios, plain.Seconds()/relayed.Seconds()), append(rates, rows/relayed.Seconds())
+			b.Logf("Sender %v, relay %v", plain, relayed)
+		}
+		slices.Sort(ratios)
+		slices.Sort(rates)
+		b.ReportMetric(rates[2], "rows/s")
+		b.ReportMetric(ratios[2], "ratio")
+		b.ReportMetric(ratios[0], "lowest")
+		b.ReportMetric(ratios[4], "highest")
+	}
+}
+
+// BenchmarkLatency measures the time from before an INSERT until a handler has its message, at 100 rows a second.
+func BenchmarkLatency(b *testing.B) {
+	const rows = 2000
+	s := newBenchSite(b)
+	mailbox, began, arrivals := s.createMailbox("box"), time.Now(), make(chan time.Duration, rows)
+	startRelay(b, s.Database, s.sender, slog.New(slog.DiscardHandler))
+	go s.receiver.Work(b.Context(), mailbox, func(_ context.Context, m *client.Message) error {
+		arrivals <- time.Since(began) - time.Duration(binary.BigEndian.Uint64(m.Body))
+		return nil
+	})
+	for b.Loop() {
+		body, ticks := make([]byte, benchBodyBytes), time.Tick(10*time.Millisecond)
+		for range rows {
+			<-ticks
+			binary.BigEndian.PutUint64(body, uint64(time.Since(began)))
+			s.exec(insertSQL, mailbox, body, "")
+		}
+		all := make([]time.Duration, rows)
+		for i := range all {
+			all[i] = <-arrivals
+		}
+		slices.Sort(all)
+		b.ReportMetric(all[rows/2].Seconds()*1000, "median-ms")
+		b.ReportMetric(all[rows*99/100].Seconds()*1000, "p99-ms")
+	}
+}
+
+// BenchmarkMemory reports by how much the live heap of the relay and the nodes grows during a drain.
+func BenchmarkMemory(b *testing.B) {
+	for _, rows := range []int{50_000, 500_000} {
+		b.Run(fmt.Sprint(rows), func(b *testing.B) {
+			s := newBenchSite(b)
+			mailbox := s.createMailbox("box")
+			s.timeSender(s.createMailbox("warm"), 100_000) // That fills the nodes' caches.
+			measureHeap := func() float64 {
+				var stats runtime.MemStats
+				runtime.GC()
+				runtime.ReadMemStats(&stats)
+				return float64(stats.HeapAlloc) / (1 << 20)
+			}
+			for b.Loop() {
+				s.fillOutbox(mailbox, rows)
+				before, most := measureHeap(), 0.0
+				s.timeRelay(mailbox, func() {
+					most = max(most, measureHeap())
+					time.Sleep(200 * time.Millisecond)
+				})
+				b.ReportMetric(most-before, "MiB")
+			}
+		})
+	}
+}
