@@ -1,7 +1,7 @@
 // Real nodes on loopback, each a process, and the Go command line. TEST_SEALMQ names another build of the program.
 import { execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { cpSync, existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { cpSync, existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { connect as dial, createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -95,6 +95,29 @@ export class Cluster {
   async kill(node) {
     const child = this.nodes.get(node)
     if (child.kill('SIGKILL')) await once(child, 'exit')
+  }
+
+  /** Sets up backups, and makes one. */
+  async backUp() {
+    mkdirSync(this.path('vault'))
+    for (const key of ['a', 'b']) await this.go(`backup key new ${key}.key`)
+    await this.go(`backup init --to ${this.path('vault')} --recipient a.key.pub --recipient b.key.pub`)
+    await this.go('backup create')
+  }
+
+  /** Replaces the only node with one that is restored from the backup, and puts its address into the context. */
+  async restore() {
+    const [{ signer }] = await this.json('backup status')
+    await this.kill('n1')
+    await this.go(
+      `backup restore --from ${this.path('vault')} --signer ${signer} --expect 0 ` +
+        '--key a.key --ca c/ca --out r --nodes 1 --port 0',
+    )
+    await this.startNodes('r')
+    await this.go('--context r/context.toml backup open --yes')
+    const nodes = /\[nodes].*/s
+    const [restored] = nodes.exec(readFileSync(this.path('r/context.toml'), 'utf8'))
+    edit(this.context, (text) => text.replace(nodes, restored))
   }
 
   async leader() {

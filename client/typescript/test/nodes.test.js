@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
-import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { createServer, connect as dial } from 'node:net'
 import { test } from 'node:test'
 import { Cluster, edit, range, take, until } from './cluster.js'
@@ -93,10 +93,7 @@ test('a running client finds its mailboxes after a restore with more groups', as
   const bob = await cluster.client('bob')
   const boxes = range(12).map((i) => `box.${i}`)
   for (const box of boxes) await bob.ensureMailbox(box)
-  mkdirSync(cluster.path('vault'))
-  for (const key of ['a', 'b']) await cluster.go(`backup key new ${key}.key`)
-  await cluster.go(`backup init --to ${cluster.path('vault')} --recipient a.key.pub --recipient b.key.pub`)
-  await cluster.go('backup create')
+  await cluster.backUp()
   const [{ signer }] = await cluster.json('backup status')
   await cluster.kill('n1')
   await cluster.go(

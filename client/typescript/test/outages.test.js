@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
-import { mkdirSync, readdirSync, readFileSync, rmSync } from 'node:fs'
+import { readdirSync, readFileSync, rmSync } from 'node:fs'
 import { test } from 'node:test'
 import { setTimeout } from 'node:timers/promises'
 import { connect } from 'sealmq'
-import { Cluster, counts, edit, next, range, take, until } from './cluster.js'
+import { Cluster, counts, next, range, take, until } from './cluster.js'
 
 test('a leader is killed under load, and the next one hangs: each message is stored once, in order', async (t) => {
   const cluster = await Cluster.start(3)
@@ -52,27 +52,13 @@ test('clients go on after a restore that undoes a rekey, with numbers above 2^53
   await cluster.go('--as bob mailbox label labelled team=billing')
   await cluster.identity('ann')
   for (const box of ['box', 'labelled']) await cluster.go(`--as ann send ${box} saved`)
-  mkdirSync(cluster.path('vault'))
-  for (const key of ['a', 'b']) await cluster.go(`backup key new ${key}.key`)
-  await cluster.go(`backup init --to ${cluster.path('vault')} --recipient a.key.pub --recipient b.key.pub`)
-  await cluster.go('backup create')
-  const [{ signer }] = await cluster.json('backup status')
+  await cluster.backUp()
   await cluster.go('--as bob id rekey --yes')
   const [ann, bob] = [await cluster.client('ann'), await cluster.client('bob')]
   await ann.send('box', 'lost')
   assert.deepEqual(await take(bob, 'box', 2), ['saved', 'lost'])
 
-  await cluster.kill('n1')
-  await cluster.go(
-    `backup restore --from ${cluster.path('vault')} --signer ${signer} --expect 0 ` +
-      `--key a.key --ca c/ca --out r --nodes 1 --port 0`,
-  )
-  await cluster.startNodes('r')
-  await cluster.go('--context r/context.toml backup open --yes')
-  const nodes = /\[nodes].*/s
-  edit(cluster.context, (text) =>
-    text.replace(nodes, nodes.exec(readFileSync(cluster.path('r/context.toml'), 'utf8'))[0]),
-  )
+  await cluster.restore()
 
   // Nothing is sealed to the key that bob has replaced.
   const restored = once(ann, 'restore')

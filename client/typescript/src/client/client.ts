@@ -44,6 +44,7 @@ import { timeLimitOf } from './recv/limit.js'
 import { type TraceHandler, traceHandlers } from './recv/traced.js'
 import { type Handler, type Settleable, stopTimes, work, type WorkOptions } from './recv/work.js'
 import { Reporter } from './reporter.js'
+import { type Restore, restoreOf } from './restore.js'
 import { type Body, checkMailbox, type Draft, draft, type SendOptions, type Sent } from './send/draft.js'
 import { Fanout, type FanoutResult } from './send/fanout.js'
 import { Outbox } from './send/outbox.js'
@@ -158,6 +159,10 @@ export class Client extends EventEmitter<Events> {
   /** A number that increases each time the cluster is restored from a backup. It is 0 until a node responds. */
   get incarnation(): bigint {
     return this.#core.nodes.hello.incarnation
+  }
+  /** The newest restore of the cluster, even one from before this client connected. It needs a node's first reply. */
+  get lastRestore(): Restore | undefined {
+    return restoreOf(this.#core.nodes.hello)
   }
   /** The keys of other identities that this client trusts. */
   get pins(): TrustStore {

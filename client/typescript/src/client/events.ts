@@ -1,4 +1,5 @@
 import type { SealMQError } from './error.js'
+import type { Restore } from './restore.js'
 
 /** The events that any part of a client may emit. `Events` has all of them. */
 export interface Notices {
@@ -11,7 +12,7 @@ export interface Notices {
   /** An outage is over. */
   recovered: []
   /** The cluster was restored from a backup. Resend the messages that may have been lost. */
-  restore: [restore: { incarnation: bigint; at: Date }]
+  restore: [restore: Restore]
   /** A pin was updated to a new key, which the pinned key or the organisation has signed. */
   newKey: [name: string, fingerprint: string]
   /** The client fetched its renewed certificate. */

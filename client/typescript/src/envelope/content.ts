@@ -8,6 +8,7 @@ import { checkName, fail, parse } from './parse.js'
 export { BODY_MAX }
 
 const CRITICAL = 0x80
+export const TOKEN_BYTES = 16
 
 /** The plaintext of a message: its body, and the fields that are sealed with it. */
 export interface Content {
@@ -27,6 +28,8 @@ export interface Content {
   largeBytes?: number
   /** The key and the hash of a shared body, in the per-mailbox part of a fan-out. */
   sharedKey?: Buffer
+  /** Identifies a step or the row of an outbox, and takes the place of the message id in the inbox key. */
+  inboxToken?: Buffer
 }
 
 /** Returns the length of n bytes after padding. */
@@ -45,6 +48,7 @@ const correlation = (b: Buffer) => sized(b, 1, 255, 'a correlation id')
 const traceContext = (b: Buffer) => sized(b, 1, OPTION_MAX, 'a trace context')
 const replyKey = (b: Buffer) => sized(b, 32, 32, 'an identity key')
 const sharedKey = (b: Buffer) => sized(b, 64, 64, 'the key and the hash of a shared body')
+const inboxToken = (b: Buffer) => (isZero(sized(b, TOKEN_BYTES, TOKEN_BYTES, 'an inbox token')) ? undefined : b)
 const writeLength = (n?: number) => (n ? new Writer(10).varint(BigInt(n)).done() : undefined)
 function readLength(b: Buffer, max: bigint): number {
   const n = parse(b, (r) => r.varint())
@@ -80,7 +84,7 @@ interface OptionCodec {
   write(c: Content): Buffer | string | undefined
 }
 
-/** The options by tag, in ascending order. One without a value is left out. */
+/** The options by tag. One without a value is left out. */
 const OPTIONS: Record<number, OptionCodec> = {
   1: {
     read: (c, b) => (c.contentType = contentType(b.toString())),
@@ -110,8 +114,11 @@ const OPTIONS: Record<number, OptionCodec> = {
     read: (c, b) => (c.sharedKey = sharedKey(b)),
     write: (c) => c.sharedKey && sharedKey(c.sharedKey),
   },
+  13: { read: (c, b) => (c.inboxToken = inboxToken(b)), write: (c) => c.inboxToken && inboxToken(c.inboxToken) },
 }
-const TAGS = Object.keys(OPTIONS).map(Number)
+const TAGS = Object.keys(OPTIONS)
+  .map(Number)
+  .sort((a, b) => (a & ~CRITICAL) - (b & ~CRITICAL))
 
 export function writeContent(w: Writer, c: Content): void {
   if (c.body.length > BODY_MAX) refuse('limit', `the body is ${c.body.length} bytes long`)

@@ -47,7 +47,7 @@ export const OPTION = {
   hello: { sessions: 1, unsaved: 2, instance: 8 },
   certificate_get: { unsaved: 1 },
   certificate_get_reply: { authority: 1 },
-  hello_reply: { urgent_renewal: 1 },
+  hello_reply: { urgent_renewal: 1, recovery: 8 },
   ping: { slot: 1 },
   pong: { interval: 1, held: 2 },
   failure: { hint: 1, oldest: 9 },

@@ -9,7 +9,7 @@ import type { Emit } from '../events.js'
 import { ANY_NODE, type Context, readContext } from '../files/context.js'
 import { isReadOnly } from '../files/disk.js'
 import type { Addresses, SavedNodes } from '../files/nodes.js'
-import { withJSON } from '../json.js'
+import { restoreOf } from '../restore.js'
 import { ignore, onAbort, Shared, sleep, within } from '../wait.js'
 import { Connection, type Dialing } from './connection.js'
 import { Redial } from './redial.js'
@@ -236,7 +236,8 @@ export class Nodes {
     if (incarnation === before) return
     this.reconnect('the cluster was restored from a backup')
     this.onRestore()
-    this.emit('restore', withJSON({ incarnation, at: new Date(restoredAt(incarnation)) }))
+    const restore = restoreOf(hello)
+    if (restore) this.emit('restore', restore)
   }
 
   noteTime(time: bigint): void {

@@ -16,7 +16,7 @@ import { receive } from './pull.js'
 import { ASIDE_FOR } from './refusal.js'
 import { ACK } from './settler.js'
 
-export interface RequestOptions extends Omit<SendOptions, 'key' | 'correlation'> {
+export interface RequestOptions extends Omit<SendOptions, 'key' | 'step' | 'correlation'> {
   /** The mailbox for the reply. This identity must own it, and use it for nothing else. */
   replyTo: string
 }
@@ -34,8 +34,8 @@ export function checkRequest(mailbox: string, o: SendOptions): string {
     const hint = 'Create a mailbox for replies, and pass its name in the option replyTo'
     throw new SealMQError('bad_request', 'a request needs a separate reply mailbox that this identity owns', { hint })
   }
-  if (o.key !== undefined || o.correlation !== undefined)
-    throw new SealMQError('bad_request', 'a request cannot use the option key or correlation')
+  if (o.key !== undefined || o.step !== undefined || o.correlation !== undefined)
+    throw new SealMQError('bad_request', 'a request cannot use the option key, step or correlation')
   return o.replyTo
 }
 

@@ -36,7 +36,7 @@ export interface Sink {
   readonly stopping: AbortSignal
   /** How much more credit the nodes may get if they have so much left. */
   room(left: Credit): Credit
-  take(from: Inbox, d: Fields<'deliver'>): void
+  take(from: Inbox, d: Fields<'deliver'>, incarnation: bigint): void
   holds(mailboxId: Buffer, seq: bigint, lease: Buffer): boolean
   /** Releases the messages that the program has not seen. */
   giveBack(): Promise<unknown>

@@ -110,7 +110,7 @@ export class GroupStream {
       this.credit.bytes -= bytesOf(d)
       const joined = this.#members.get(hex(d.mailbox.id))?.joined
       // A mailbox may leave and be found again while its join is on the way.
-      if (joined) this.feed.sink.take(joined.inbox, d)
+      if (joined) this.feed.sink.take(joined.inbox, d, this.connection.hello.incarnation)
       else void this.#release(d.items.map(({ seq }) => ({ mailbox: d.mailbox, lease: d.lease, seq })))
     }
     this.credit.messages -= m.fields.returned
@@ -187,7 +187,8 @@ export class GroupStream {
 
   /** If this fails, the leases end by themselves. */
   #release(strays: Stray[]): Promise<unknown> {
-    const leases = new Map(strays.map(({ mailbox, lease }) => [lease, { name: '', mailbox, id: lease }]))
+    const { incarnation } = this.connection.hello
+    const leases = new Map(strays.map(({ mailbox, lease }) => [lease, { name: '', mailbox, id: lease, incarnation }]))
     const { settler } = this.feed.sink
     return Promise.allSettled(
       strays.map((s) => settler.settle(leases.get(s.lease) as Lease, s.seq, nack(NACK.release))),

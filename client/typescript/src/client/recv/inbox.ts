@@ -129,12 +129,12 @@ export class Inbox implements Origin {
   }
 
   /** Notes the session headers of a delivery, and returns its messages, still sealed. `signal` ends their verdicts. */
-  take(d: Fields<'deliver'>, signal?: AbortSignal): Held[] {
+  take(d: Fields<'deliver'>, incarnation: bigint, signal?: AbortSignal): Held[] {
     d.sessions.forEach(({ id, init }, i) => {
       const first = init.length && d.items.find((item) => item.session === i)
       if (first) this.opener.learn(first.birth, id, init, first.options)
     })
-    const lease = { name: this.box.name, mailbox: d.mailbox, id: d.lease, signal }
+    const lease = { name: this.box.name, mailbox: d.mailbox, id: d.lease, incarnation, signal }
     return d.items.map((item) => new Held(this.shared.settler, item, lease, d.lease_millis))
   }
 

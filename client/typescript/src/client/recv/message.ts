@@ -1,4 +1,5 @@
 import type { Readable } from 'node:stream'
+import { formatStepOrigin, stepSourceOf } from '../../envelope/step.js'
 import { hex } from '../../internal/bytes.js'
 import { SECOND } from '../../internal/time.js'
 import { LEASE_MAX } from '../../wire/index.js'
@@ -42,6 +43,7 @@ export class Message extends Opened {
   readonly #origin: Origin
   readonly #held: Held
   readonly #unsealed: Unsealed
+  #stepOrigin?: string
 
   /** Messages come from `Client.work`, `subscribe` and `receive`. */
   constructor(origin: Origin, held: Held, unsealed: Unsealed) {
@@ -76,6 +78,12 @@ export class Message extends Opened {
   /** Whether one more failure makes the message a dead letter. */
   get lastTry(): boolean {
     return historyOf(this.#held.item)?.lastTry ?? false
+  }
+  /** A text that lets another thread or process send the steps of this delivery; see the send option `step`. */
+  get stepOrigin(): string {
+    const { incarnation } = this.#held.lease
+    this.#stepOrigin ??= formatStepOrigin({ incarnation, source: stepSourceOf(this.inboxKey, this.#unsealed.content) })
+    return this.#stepOrigin
   }
   /** The time at which the lease expires unless it is extended. */
   get leaseEnds(): Date {

@@ -1,4 +1,5 @@
 import { Readable } from 'node:stream'
+import { inboxKeyOf } from '../../envelope/step.js'
 import { hex } from '../../internal/bytes.js'
 import { type Priority, priorityOf } from '../../wire/index.js'
 import { CALL_OPTIONS, type CallOptions, deadlineOf } from '../conn/retry.js'
@@ -52,6 +53,7 @@ export abstract class Opened {
   readonly storedAt: Date
   /** The name in the sender's certificate. It is empty for an imported message. */
   readonly principal: string
+  readonly #inboxToken?: Buffer
 
   constructor({ mailbox, item, content, sender, trust, signed }: Unsealed, attempt: number) {
     this.mailbox = mailbox
@@ -74,7 +76,16 @@ export abstract class Opened {
     this.attempt = attempt
     this.storedAt = new Date(Number(item.stored_millis))
     this.principal = sender.principal
+    this.#inboxToken = content.inboxToken
     if (this.large) Object.defineProperty(this, 'body', LARGE_BODY)
+  }
+
+  /**
+   * The key under which a receiver records that it has handled the message, in the same transaction as the effect. It
+   * is the same in every delivery. For a step or the row of an outbox, it is also the same in every copy.
+   */
+  get inboxKey(): string {
+    return inboxKeyOf(this.mailbox, this.sender, this.id, this.#inboxToken)
   }
 
   protected abstract download(call: CallOptions): Readable

@@ -25,11 +25,11 @@ const IN_PARTS = { tag: OPTION.pull.parts, value: EMPTY }
 const byNumber = (a: Option, b: Option) => (a.tag & ~CRITICAL) - (b.tag & ~CRITICAL)
 
 /** Adds the messages of a frame to `parts`, unless it is no valid part of the reply to a pull. */
-function addPart(inbox: Inbox, parts: Held[][], frame: Decoded): boolean {
+function addPart(inbox: Inbox, incarnation: bigint, parts: Held[][], frame: Decoded): boolean {
   if (frame.name !== 'deliver_many' || parts.length >= PULL_PARTS_MAX) return false
   const [delivery, ...others] = frame.fields.deliveries
   if (!delivery?.items.length || others.length) return false
-  parts.push(inbox.take(delivery))
+  parts.push(inbox.take(delivery, incarnation))
   return true
 }
 
@@ -65,8 +65,9 @@ export async function receive<T>(
       const fields = { mailbox: known.ref, attempt, receiver, lease_millis, ...epochs, ...limits, options }
       // If the reply fails, its parts are dropped. The node has taken their messages back, or a retry gets them again.
       const parts: Held[][] = []
-      const last = await routes.ask(known, 'pull', fields, (frame) => inParts && addPart(inbox, parts, frame))
-      return [...parts.flat(), ...inbox.take(last)]
+      const takePart = (frame: Decoded) => inParts && addPart(inbox, known.incarnation, parts, frame)
+      const last = await routes.ask(known, 'pull', fields, takePart)
+      return [...parts.flat(), ...inbox.take(last, known.incarnation)]
     } catch (e) {
       throw inbox.failed(e)
     }

@@ -13,6 +13,8 @@ export interface Lease {
   name: string
   mailbox: MailboxRef
   id: Buffer
+  /** The incarnation of the node that has given it. */
+  incarnation: bigint
   /** Aborted when nobody waits for the answers to its verdicts any more. */
   signal?: AbortSignal
 }

@@ -91,7 +91,7 @@ export class MailboxFeed implements Feed {
         if (m.name !== 'deliver') return
         stream.messages -= m.fields.items.length
         stream.bytes -= bytesOf(m.fields)
-        sink.take(this.inbox, m.fields)
+        sink.take(this.inbox, m.fields, connection.hello.incarnation)
       }
       const ended = (e: SealMQError) => {
         this.#stream = undefined

@@ -204,8 +204,8 @@ export class Subscription<T> implements Sink {
     return this.#held.get(this.#keyOf(mailboxId, seq))?.lease.id.equals(lease) ?? false
   }
 
-  take(from: Inbox, d: Fields<'deliver'>): void {
-    for (const held of from.take(d, this.abandoned)) {
+  take(from: Inbox, d: Fields<'deliver'>, incarnation: bigint): void {
+    for (const held of from.take(d, incarnation, this.abandoned)) {
       const key = this.#keyOf(d.mailbox.id, held.item.seq)
       const before = this.#held.get(key)
       if (before && !before.isMessageOf(held)) {

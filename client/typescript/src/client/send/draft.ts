@@ -1,5 +1,6 @@
 // A message as the program has given it, checked and copied.
 import { type Content, compressed, LIFE_MAX, type SharedBody } from '../../envelope/index.js'
+import { idempotencyKeyOf } from '../../envelope/step.js'
 import { MINUTE } from '../../internal/time.js'
 import { type Fields, type Input, isName, type Link, PRIORITIES, type Priority } from '../../wire/index.js'
 import type { Caller } from '../caller.js'
@@ -9,6 +10,7 @@ import { CALL_OPTIONS, type CallOptions, deadlineOf } from '../conn/retry.js'
 import { checkFlag, inRange, only, SealMQError, usual } from '../error.js'
 import type { Admit, Expected } from '../pins/owners.js'
 import { propagate } from './propagation.js'
+import { Step, type StepInput } from './step.js'
 
 /** A string is sent as UTF-8. */
 export type Body = string | Uint8Array
@@ -20,6 +22,13 @@ export interface SendOptions extends CallOptions {
    * a different body with the same key fails with `id_conflict`.
    */
   key?: string
+  /**
+   * Sends the message as a step of handling a received one, with a name of 1 to 255 bytes: `[message, 'bill']`. Every
+   * delivery of that message gives the step the same idempotency key and inbox key, and the first stored body wins.
+   * Send it on every delivery, never behind an inbox, and await it before the ack. After a restore of the cluster, a
+   * step of an earlier delivery fails with `lease_lost`. It cannot be combined with `key`, or have a large body.
+   */
+  step?: readonly [input: StepInput, name: string]
   /** The expected owner. The send fails unless the identity with this name owns the mailbox. */
   owner?: string
   /** The TTL in ms, at least 60,000. The message expires if it has not been acknowledged by then. */
@@ -61,7 +70,7 @@ export interface SendOptions extends CallOptions {
 }
 const TEXTS = ['key', 'orderKey', 'owner', 'contentType', 'replyTo', 'receiptTo'] as const
 const FLAGS = ['compress', 'failFast'] as const
-const OTHERS = ['ttl', 'delay', 'priority', 'headers', 'correlation', 'traceContext'] as const
+const OTHERS = ['step', 'ttl', 'delay', 'priority', 'headers', 'correlation', 'traceContext'] as const
 const NAMES = [...TEXTS, ...FLAGS, ...OTHERS, ...CALL_OPTIONS]
 const ORDER_KEY_MAX = 255
 
@@ -73,11 +82,14 @@ export interface Sent {
   seq: bigint
   /** Whether the message was already stored, by a send with the same key or by an attempt whose reply was lost. */
   duplicate: boolean
+  /** Set for a duplicate of a step if the stored message has another body. */
+  differs?: boolean
 }
 
 export interface Draft {
   content: Content
   key?: string
+  step?: Step
   owner?: Expected
   /** When its own life ends, and when it is due. A number is by this machine's clock, a date by that of the nodes. */
   ends?: number
@@ -176,7 +188,9 @@ export function draft(nodes: Nodes, body: Body, o: SendOptions, traceHeaders?: R
   checkOrder(o)
   if (o.headers && (typeof o.headers !== 'object' || Symbol.iterator in o.headers))
     throw usual('bad_request', 'headers must be a plain object')
-  const content = {
+  if (o.step !== undefined && o.key !== undefined)
+    throw usual('bad_request', 'a step has its own idempotency key, so it cannot use the option key')
+  const content: Content = {
     body: copy('a body', body),
     sent: BigInt(Date.now()),
     headers: o.headers && { ...o.headers },
@@ -191,6 +205,8 @@ export function draft(nodes: Nodes, body: Body, o: SendOptions, traceHeaders?: R
     const hint = 'Send it in pieces with sendStream. A reply, a request or a fan-out cannot be that large'
     throw new SealMQError('too_large', `the body is ${content.body.length} bytes, but the limit is ${limit}`, { hint })
   }
+  const step = o.step === undefined ? undefined : new Step(o.step, content.body)
+  if (step) content.inboxToken = step.token
   const now = Date.now()
   const ttl = inRange('ttl', o.ttl, MINUTE, LIFE_MAX)
   const delay = inRange(
@@ -201,7 +217,8 @@ export function draft(nodes: Nodes, body: Body, o: SendOptions, traceHeaders?: R
   )
   return {
     content,
-    key: o.key,
+    key: step ? idempotencyKeyOf(step.token) : o.key,
+    step,
     owner: o.owner ? { name: o.owner } : undefined,
     ends: ttl && now + ttl,
     due: o.delay instanceof Date ? new Date(o.delay) : delay > 0 ? now + delay : undefined,

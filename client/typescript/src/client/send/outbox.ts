@@ -100,6 +100,8 @@ export class Outbox {
   add(draft: Draft, settle: Pending['settle']): void {
     const { signal } = draft
     if (signal?.aborted) throw ranOut(undefined, signal)
+    const reuse = draft.step?.findReuse(this.box.name)
+    if (reuse) throw reuse
     // The owner may have set a longer life since the session began.
     if (Number(draft.due) > Date.now() + (this.#sealer?.known.ttl ?? Infinity)) this.#sealer = undefined
     // It may also have the new key that the message demands.
@@ -229,7 +231,7 @@ export class Outbox {
       [this.#sealer, this.#spare] = [this.#spare?.sender === sender ? this.#spare : undefined, this.#sealer]
     let sealer = this.#sealer
     // An owner that was accepted only for replies may have a title or a pin by now.
-    if (!sealer?.usable || (sealer.known.replyOnly && !draft.owner) || isForOtherMailbox(draft, sealer)) {
+    if (!sealer?.usable || (sealer.known.replyOnly && !draft.owner) || needsNewerSession(draft, sealer)) {
       const rules = this.box.core.directory.revision
       let known = await this.box.resolve(draft.owner, draft.admit)
       const { directory, nodes, succession } = this.box.core
@@ -327,7 +329,7 @@ export class Outbox {
       const joins = joining?.has(p) && batch.length > 0 && !isSharedPart(batch[0]) && !sealer.shares(p.draft)
       if (!joins && batch[0]?.draft.fanout) break
       if (!p.flying && (!this.#knowsForm(p.draft) || (p.draft.fanout && !first && !joins))) break
-      if (!first && !p.flying && this.#awaitsRenewal(p.draft)) break
+      if (!first && !p.flying && (this.#awaitsRenewal(p.draft) || isOfLaterIncarnation(p.draft, sealer))) break
       first = false
       if (p.flying) continue
       if (this.#chooseSender(p.draft) !== sealer.sender) break
@@ -399,13 +401,20 @@ export class Outbox {
       if (!error && !duplicate) sealer.stored = true
       batch.slice(at, (at += count)).forEach((p, i) => {
         if (!error && !duplicate) warnOfEarlyExpiry(sealer, p.draft)
-        if (!error)
-          this.#end(p, withJSON({ id: hex(p.sealed!.item.header.id), seq: seq && seq + BigInt(i), duplicate }))
+        if (!error) this.#endStored(p, { seq: seq && seq + BigInt(i), duplicate })
+        else if (p.draft.step && error.code === 'id_conflict')
+          this.#endStored(p, { seq: 0n, duplicate: true, differs: true })
         else if (isCode(error, 'predecessor_failed') || (trouble && isCode(error, 'precondition_failed'))) this.#wait(p)
         else if (this.#failed(p, error, began)) trouble = error
       })
     }
     return trouble
+  }
+
+  #endStored(p: Pending, stored: Omit<Sent, 'id'>): void {
+    const reuse = p.draft.step?.complete(this.box.name)
+    if (reuse) p.flying = false
+    this.#end(p, reuse ?? withJSON({ id: hex(p.sealed!.item.header.id), ...stored }))
   }
 
   /** Keeps a message for the next batch that was refused only because of an earlier one in its own batch. */
@@ -469,6 +478,12 @@ function predecessorFailed(cause: SealMQError): SealMQError {
 
 /** Whether the name was taken again since a session began. Its earlier owner must not decide about a copy. */
 const isForOtherMailbox = ({ listedId }: Draft, { known }: Sealer) => listedId?.equals(known.ref.id) === false
+
+/** Whether the input of a step comes from a restore that this client has not noticed yet. */
+const isOfLaterIncarnation = ({ step }: Draft, { known }: Sealer) => (step?.incarnation ?? 0n) > known.incarnation
+
+const needsNewerSession = (draft: Draft, sealer: Sealer) =>
+  isForOtherMailbox(draft, sealer) || isOfLaterIncarnation(draft, sealer)
 
 const isSharedPart = (p: Pending) => option(p.sealed!.item.header.options, OPTION.header.shared) !== undefined
 

@@ -112,6 +112,7 @@ export class Sealer {
   }
 
   seal(draft: Draft, id: Buffer, body_tag: Buffer, receiptTo?: MailboxRef): SendItem {
+    draft.step?.checkIncarnation(this.known.incarnation)
     const refusal = unexpected(draft.owner, this.known.signer!)
     if (refusal) throw refusal
     if (this.known.replyOnly && !draft.owner) throw onlyForReplies(this.known.signer!)

@@ -73,6 +73,10 @@ export class Upload {
         resumed: 0,
         pieces: 0,
       })
+    if (rehearsal.step) {
+      const hint = 'Store the body elsewhere and send a reference as the step, or send it with the option key'
+      throw new SealMQError('bad_request', `the body of a step is limited to ${limit} bytes`, { hint })
+    }
     source.unread(start)
     try {
       await retry(life, options, 'asks', () => this.#begin(rehearsal))
