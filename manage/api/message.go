@@ -21,6 +21,7 @@ type Sent struct {
 	ID          string  `json:"id"`
 	Seq         uint64  `json:"seq,string"`
 	Duplicate   bool    `json:"duplicate"`
+	Differs     bool    `json:"differs,omitempty"` // see [client.Sent.Differs]
 	BodyBytes   int64   `json:"body_bytes"`
 	SealedBytes int     `json:"sealed_bytes"`
 	StoredMS    float64 `json:"stored_ms"`
@@ -37,7 +38,7 @@ func SentOf(mailbox string, sent client.Sent, bodyBytes int, began time.Time) Se
 	return Sent{
 		Kind: "Sent", Mailbox: mailbox, ID: sent.ID.String(), Seq: sent.Seq, Duplicate: sent.Duplicate,
 		BodyBytes: int64(bodyBytes), SealedBytes: sent.SealedBytes, StoredMS: Millis(time.Since(began)),
-		DueAt: Time(sent.Due),
+		DueAt: Time(sent.Due), Differs: sent.Differs,
 	}
 }
 
@@ -95,6 +96,9 @@ type Message struct {
 	Signed bool `json:"signed,omitempty"` // the sender's organisation has signed its name
 
 	AfterGap bool `json:"after_gap,omitempty"` // the cluster has removed an earlier message of its ordering key
+
+	InboxKey   string `json:"inbox_key"`
+	StepOrigin string `json:"step_origin"`
 }
 
 // MessageOf describes a message that was received from mailbox.
@@ -107,7 +111,8 @@ func MessageOf(mailbox string, m *client.Message) Message {
 		Kind: "Message", Mailbox: mailbox, Seq: m.Seq, Handle: m.Handle(), ID: m.ID.String(), Sender: m.Sender,
 		Trust: m.Trust, Attempt: m.Attempt, SentAt: Time(m.SentAt), Body: body, ContentType: m.ContentType,
 		Principal: m.Principal, Headers: m.Headers, ReplyTo: m.ReplyTo, Correlation: hex.EncodeToString(m.Correlation),
-		Priority: PriorityOf(m.Priority), Signed: m.Signed, AfterGap: m.AfterGap,
+		Priority: PriorityOf(m.Priority), Signed: m.Signed, AfterGap: m.AfterGap, InboxKey: m.InboxKey(),
+		StepOrigin: m.StepOrigin(),
 	}
 }
 
@@ -378,6 +383,7 @@ type FanoutItem struct {
 	ID        string `json:"id,omitempty"`
 	Seq       uint64 `json:"seq,string"`
 	Duplicate bool   `json:"duplicate"`
+	Differs   bool   `json:"differs,omitempty"` // see [client.Sent.Differs]
 	Shared    bool   `json:"shared"`
 	DueAt     Time   `json:"due_at,omitzero"`
 }

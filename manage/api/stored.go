@@ -146,6 +146,7 @@ func UnopenedOf(err error) *Unopened {
 // Opened has the fields that the sender has sealed. They have the same meaning as in [Message].
 type Opened struct {
 	Sender      string            `json:"sender"`
+	InboxKey    string            `json:"inbox_key"`
 	Trust       string            `json:"trust"`
 	Signed      bool              `json:"signed,omitempty"`
 	Principal   string            `json:"principal,omitempty"`
@@ -171,7 +172,7 @@ func ContentsOf(s *client.StoredMessage) Contents {
 			Sender: m.Sender, Trust: m.Trust, Signed: m.Signed, Principal: m.Principal, SentAt: Time(m.SentAt),
 			ContentType: m.ContentType, ReplyTo: m.ReplyTo, Correlation: hex.EncodeToString(m.Correlation),
 			Priority: PriorityOf(m.Priority), BodyBytes: m.Size(), Body: m.Body, Headers: m.Headers,
-			Digest: m.Digest(),
+			Digest: m.Digest(), InboxKey: m.InboxKey(),
 		}
 	}
 	return c

@@ -136,6 +136,8 @@ type request struct {
 	Headers                       map[string]string
 	Content                       []byte `json:"body"`
 	BodyBytes                     int    `json:"body_bytes"`
+	InboxKey                      string `json:"inbox_key"`
+	StepOrigin                    string `json:"step_origin"`
 	LastTry                       bool   `json:"last_try"`
 }
 

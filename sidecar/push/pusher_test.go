@@ -36,7 +36,8 @@ func TestSignedPushAndRotation(t *testing.T) {
 		if r.Method != "POST" || r.RequestURI != "/hook?key=hunter2" || r.Kind != "Message" ||
 			r.Header.Get("Content-Type") != "application/json" ||
 			r.Mailbox != "bills.eu" || r.Sender != "shop" || !r.Signed || string(r.Content) != "\x00\xff" ||
-			r.Headers["Trace-ID"] != "7" || r.BodyBytes != 2 || !r.verifies(old) {
+			r.Headers["Trace-ID"] != "7" || r.BodyBytes != 2 || !r.verifies(old) ||
+			!strings.HasPrefix(r.InboxKey, "bills.eu shop ") || !strings.HasPrefix(r.StepOrigin, "s1.") {
 			w.Fatalf("%s %v\n%s", r.RequestURI, r.Header, r.payload)
 		}
 		if r.payload = []byte(strings.Replace(string(r.payload), `"shop"`, `"bank"`, 1)); r.verifies(old) {

@@ -46,6 +46,7 @@ var (
 	failedField  = required("failed", anyInteger, "The number of items that have failed.")
 	okField      = required("ok", route.Bool, "Whether the request has succeeded for this item.")
 	errorField   = optional("error", route.ProblemType, "")
+	differsField = optional("differs", route.Bool, "True for the duplicate of a step whose stored body is another one.")
 )
 
 var storedFields = fields(
@@ -53,6 +54,7 @@ var storedFields = fields(
 	required("seq", anyString, "The sequence number in the mailbox, as a decimal string. It is 0 if this service may "+
 		"not see it."),
 	required("duplicate", route.Bool, "Whether an earlier attempt had already stored the message."),
+	differsField,
 	optional("due_at", timeType, "When a delayed message becomes available."),
 )
 
@@ -79,6 +81,7 @@ var publishedItemType = object("PublishedItem", "The result for one mailbox of a
 	required("seq", anyString, "The sequence number in the mailbox, as a decimal string. It is 0 if this service may "+
 		"not see it, or if the result is not stored."),
 	required("duplicate", route.Bool, "Whether an earlier attempt had already stored the message."),
+	differsField,
 	required("shared", route.Bool, "Whether the body is stored once for several mailboxes."),
 	optional("due_at", timeType, "When a delayed message becomes available."),
 	optional("code", anyString, "The code of the error."), errorField,
@@ -102,6 +105,8 @@ var ackListType = object("AckList", "The results of an ack, a nack or an extend.
 // contentFields describe a message that has been decrypted.
 var contentFields = fields(
 	required("sender", anyString, "The name of the sender's identity, which the sidecar has verified."),
+	required("inbox_key", anyString, "The key under which to record that the message was handled. It is the same in "+
+		"every delivery, and for a step or the row of an outbox also in every copy."),
 	required("trust", anyString, "How the sender's key was verified: pinned, new (on first use) or former."),
 	optional("signed", route.Bool, "It is true if the sender's organisation has signed its name and key, and that "+
 		"statement has not expired. Otherwise it is absent."),
@@ -120,6 +125,7 @@ var messageType = object("Message", "A received message.", append(fields(
 	kind("Message"), mailboxField, seqField,
 	required("handle", anyString, "Identifies this delivery to ack, nack, extend and reply."),
 	required("id", anyString, "The message ID, in hexadecimal. It is the same in every delivery."),
+	required("step_origin", anyString, "Identifies this delivery in the header "+stepHeader+"."),
 	required("attempt", anyInteger, "The number of deliveries, including this one."),
 	required("failures", anyInteger, "The number of earlier failures."),
 	required("last_try", route.Bool, "Whether one more failure moves the message to the dead-letter queue."),

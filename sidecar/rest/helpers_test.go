@@ -55,11 +55,14 @@ type document struct {
 	Headers, Settings   map[string]string
 	Priority            string
 	Correlation         string
-	BodyBytes           int       `json:"body_bytes"`
-	ResumedBytes        int       `json:"resumed_bytes"`
-	BodyURL             string    `json:"body_url"`
-	ContentType         string    `json:"content_type"`
-	ReplyTo             string    `json:"reply_to"`
+	BodyBytes           int    `json:"body_bytes"`
+	ResumedBytes        int    `json:"resumed_bytes"`
+	BodyURL             string `json:"body_url"`
+	ContentType         string `json:"content_type"`
+	ReplyTo             string `json:"reply_to"`
+	Differs             bool
+	InboxKey            string    `json:"inbox_key"`
+	StepOrigin          string    `json:"step_origin"`
 	LastTry             bool      `json:"last_try"`
 	DueAt               time.Time `json:"due_at"`
 	LeaseEndsAt         time.Time `json:"lease_ends_at"`

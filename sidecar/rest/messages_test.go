@@ -68,7 +68,7 @@ func testOptions(t *testing.T, f fixture) {
 	first := f.shop.send("options", "a,b", header...)
 	again := f.shop.send("options", "a,b", header...)
 	equal(t, "the repeated send", list(first.Duplicate, again.Duplicate, again.ID), list(false, true, first.ID))
-	says(t, f.shop.call(409, "POST /v1/mailboxes/options/messages", "other", header...), "id_conflict", "new key")
+	says(t, f.shop.call(409, "POST /v1/mailboxes/options/messages", "other", header...), "id_conflict", "was stored")
 
 	m := mustReceive(t, f.native, "options")
 	equal(t, "the options", list(m.ID, m.ContentType, m.Priority, m.ReplyTo, m.Correlation, m.Headers),

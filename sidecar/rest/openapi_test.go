@@ -70,6 +70,8 @@ func TestAnswerTypes(t *testing.T) {
 		{replayedType, replayed{}, nil},
 		{deadMovedType, api.DeadMoved{}, nil},
 		{retriedType, api.Retried{}, nil},
+		{cancelledType, api.Cancelled{}, nil},
+		{lastRestoreType, lastRestore{}, nil},
 		{purgedType, api.Purged{}, nil},
 		{doneType, api.Done{}, nil},
 	} {

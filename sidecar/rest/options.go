@@ -26,14 +26,16 @@ type option struct {
 
 const (
 	keyHeader, keyField         = "Idempotency-Key", "idempotency_key"
+	stepHeader, stepField       = "Sealmq-Step", "step"
 	headersHeader, headersField = "Sealmq-Header", "headers"
 	ownerHeader                 = "Sealmq-Owner"
 	replyToHeader               = "Sealmq-Reply-To"
 	correlationHeader           = "Sealmq-Correlation"
 	requireAllHeader            = "Sealmq-Require-All"
 
-	maxKeyBytes = 255
-	maxHeaders  = 128
+	maxKeyBytes  = 255
+	maxStepBytes = 128 + envelope.MaxStepNameBytes // with room for the origin
+	maxHeaders   = 128
 )
 
 var options = []option{{
@@ -46,6 +48,15 @@ var options = []option{{
 	doc: "A key such as order-17, which makes it safe to repeat the send. Sends with the same key within the " +
 		"mailbox's deduplication window are stored once.",
 	apply: func(v *route.Value) client.SendOption { return client.Key(v.Text()) },
+}, {
+	header: stepHeader, field: stepField, typ: text(maxStepBytes, checkStep), inReply: true,
+	doc: "Sends the message as a step of handling a received one: its step_origin, a space, and a name of up to 255 " +
+		"bytes, such as `s1.AAAA bill`. It replaces the idempotency key, and the first stored body wins. Send it on " +
+		"every delivery, and before the ack. After a restore, a step of an earlier delivery fails with lease_lost.",
+	apply: func(v *route.Value) client.SendOption {
+		origin, name, _ := strings.Cut(v.Text(), " ")
+		return client.StepFrom(origin, name)
+	},
 }, {
 	header: "Sealmq-Delay", field: "delay", typ: duration(0, envelope.MaxLife),
 	doc:   "Deliver the message only after this time, such as 90s or 2d. It must be shorter than the TTL.",
@@ -103,6 +114,13 @@ func parseContentType(s string) (int64, error) {
 	return 0, nil
 }
 
+func checkStep(s string) error {
+	if !strings.Contains(s, " ") {
+		return errors.New("must be the step_origin of a received message, a space, and the name of the step")
+	}
+	return nil
+}
+
 func checkHex(s string) error {
 	if _, err := hex.DecodeString(s); err != nil {
 		return errors.New("must consist of pairs of hexadecimal digits")
@@ -128,7 +146,7 @@ var (
 	sendHeaders = append(slices.Clip(optionHeaders), ownerField)
 
 	requestHeaders = append(headerFields(func(o option) bool {
-		return o.header != keyHeader && o.header != correlationHeader && o.header != replyToHeader
+		return !slices.Contains([]string{keyHeader, stepHeader, correlationHeader, replyToHeader}, o.header)
 	}), ownerField, route.Required(replyToHeader, nameType, "The mailbox for the reply, such as shop.replies. This "+
 		"service must own it, and use it only for this route."))
 
@@ -180,6 +198,13 @@ func sendOptions(from *route.Value) (all []client.SendOption, _ *route.Problem) 
 		}
 	}
 	return all, nil
+}
+
+// isKeyed reports whether the parameters of a request, or the fields of a message in a batch, make a repeat safe.
+func isKeyed(from *route.Value) bool {
+	return slices.ContainsFunc([]string{keyHeader, keyField, stepHeader, stepField}, func(name string) bool {
+		return from.Get(name) != nil
+	})
 }
 
 // requireOwner adds the owner that a request to one mailbox names, if it names one.

@@ -69,7 +69,7 @@ var statuses = []struct {
 
 // details describe the errors for which a node may send only the code.
 var details = map[client.Code]string{
-	client.CodeIDConflict:        "another message was stored with this idempotency key",
+	client.CodeIDConflict:        "this idempotency key was already used with another body",
 	client.CodeLeaseLost:         "the message is not leased under this handle",
 	client.CodePredecessorFailed: "an earlier message with the same ordering key is not acknowledged",
 	client.CodeMailboxGone:       "the mailbox was deleted",
@@ -148,7 +148,7 @@ func explainSend(err error, keyed bool) *route.Problem {
 		return p
 	case keyed:
 		return unknownOutcome(p, true, "The message may have been stored. Send it again with the same "+
-			"idempotency key, which prevents a duplicate.")
+			"idempotency key or step, which prevents a duplicate.")
 	default:
 		return unknownOutcome(p, false, "The message may have been stored, so sending it again may create a "+
 			"duplicate. To make retries safe, give each message an idempotency key.")

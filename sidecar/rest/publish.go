@@ -56,7 +56,7 @@ func (s *server) publish(w http.ResponseWriter, r *route.Request) error {
 	for _, to := range result.Recipients {
 		if to.Err == nil {
 			d.Items = append(d.Items, storedCopy(to))
-		} else if p := t.add(explainCopy(to, r.Params.Get(keyHeader) != nil)); p.Unknown {
+		} else if p := t.add(explainCopy(to, isKeyed(r.Params))); p.Unknown {
 			d.Items = append(d.Items, missingCopy(to.Mailbox, "unknown", p))
 		} else {
 			d.Items = append(d.Items, missingCopy(to.Mailbox, "failed", p))
@@ -72,7 +72,7 @@ func (s *server) publish(w http.ResponseWriter, r *route.Request) error {
 func storedCopy(to client.FanoutResult) publishedItem {
 	return publishedItem{OK: true, FanoutItem: api.FanoutItem{
 		Mailbox: to.Mailbox, Result: "stored", ID: to.Sent.ID.String(), Seq: to.Sent.Seq, Duplicate: to.Sent.Duplicate,
-		Shared: to.Shared, DueAt: api.Time(to.Sent.Due),
+		Differs: to.Sent.Differs, Shared: to.Shared, DueAt: api.Time(to.Sent.Due),
 	}}
 }
 

@@ -19,6 +19,7 @@ type receivedReply struct {
 	Mailbox     string            `json:"mailbox"`
 	ID          string            `json:"id"`
 	Sender      string            `json:"sender"`
+	InboxKey    string            `json:"inbox_key"`
 	Trust       string            `json:"trust"`
 	Signed      bool              `json:"signed,omitempty"`
 	Principal   string            `json:"principal,omitempty"`
@@ -52,7 +53,7 @@ func (s *server) request(w http.ResponseWriter, r *route.Request) error {
 		Kind: "Reply", Mailbox: m.Mailbox, ID: m.ID.String(), Sender: m.Sender, Trust: m.Trust, Signed: m.Signed,
 		Principal: m.Principal, SentAt: api.Time(m.SentAt), ContentType: m.ContentType, Headers: m.Headers,
 		Priority: api.PriorityOf(m.Priority), ReplyTo: m.ReplyTo, Correlation: hex.EncodeToString(m.Correlation),
-		BodyBytes: len(m.Body), Body: m.Body,
+		BodyBytes: len(m.Body), Body: m.Body, InboxKey: m.InboxKey(),
 	}
 	if d.Body == nil { // In JSON, null stands for a large body.
 		d.Body = []byte{}

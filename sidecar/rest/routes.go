@@ -141,6 +141,12 @@ func (s *server) routes() []route.Route {
 			"attempts and failures. It needs feature level 7.",
 		InPath: fields(mailboxName), Body: retryBody, Answers: ok(retriedType, "They are ready."),
 	}, {
+		ID: "cancelScheduled", Method: http.MethodPost, Path: "/v1/mailboxes/{name}/scheduled/cancel",
+		Handle: s.cancelScheduled, Summary: "Cancel delayed messages before they are due",
+		Doc: "To list them, peek with state=delayed. Their idempotency keys stay used, and a restore can bring them " +
+			"back.",
+		InPath: fields(mailboxName), Body: cancelBody, Answers: ok(cancelledType, "They are deleted."),
+	}, {
 		ID: "ensureMailbox", Method: http.MethodPut, Path: "/v1/mailboxes/{name}", Handle: s.ensureMailbox,
 		Summary: "Create a mailbox, or change its settings",
 		Doc:     "The request is idempotent. Settings that it does not name keep their values.",
@@ -166,6 +172,11 @@ func (s *server) routes() []route.Route {
 		ID: "deleteMailbox", Method: http.MethodDelete, Path: "/v1/mailboxes/{name}", Handle: s.deleteMailbox,
 		Summary: "Delete a mailbox with all its messages", InPath: fields(mailboxName),
 		Answers: ok(doneType, "The mailbox is deleted."),
+	}, {
+		ID: "showLastRestore", Method: http.MethodGet, Path: "/v1/restore", Handle: s.showLastRestore,
+		Summary: "Show the newest restore of the cluster",
+		Doc:     "Store the incarnation, and compare it from time to time. A higher one means a restore.",
+		Answers: ok(lastRestoreType, "The incarnation of the cluster, and the restore that began it."),
 	}, {
 		ID: "live", Method: http.MethodGet, Path: "/livez", Handle: s.live, Public: true,
 		Summary: "Liveness probe", Answers: ok(probeType, "The sidecar is running."),

@@ -21,7 +21,7 @@ func (s *server) send(w http.ResponseWriter, r *route.Request) error {
 	}
 	up, err := s.backend.Upload(sendContext(r), mailbox, r, r.Length, requireOwner(opts, r)...)
 	if err != nil {
-		return explainSend(err, r.Params.Get(keyHeader) != nil)
+		return explainSend(err, isKeyed(r.Params))
 	}
 	d := api.SentOf(mailbox, up.Sent, 0, began)
 	d.BodyBytes, d.Pieces, d.ResumedBytes = up.Bytes, up.Pieces, up.Resumed
@@ -45,7 +45,7 @@ func (s *server) reply(w http.ResponseWriter, r *route.Request) error {
 	}
 	sent, mailbox, err := s.backend.Reply(sendContext(r), r.Params.Get("handle").Text(), body, opts...)
 	if err != nil {
-		return explainSend(err, r.Params.Get(keyHeader) != nil)
+		return explainSend(err, isKeyed(r.Params))
 	}
 	return answer(w, http.StatusOK, api.SentOf(mailbox, sent, len(body), began))
 }
@@ -67,6 +67,7 @@ type stored struct {
 	ID        string   `json:"id"`
 	Seq       uint64   `json:"seq,string"`
 	Duplicate bool     `json:"duplicate"`
+	Differs   bool     `json:"differs,omitempty"`
 	DueAt     api.Time `json:"due_at,omitzero"`
 }
 
@@ -89,9 +90,12 @@ func (s *server) sendBatch(w http.ResponseWriter, r *route.Request) error {
 	var t tally
 	for i, result := range s.backend.SendBatch(sendContext(r), mailbox, batch) {
 		if item := &d.Items[i]; result.Err == nil {
-			item.OK, item.stored = true, &stored{result.ID.String(), result.Seq, result.Duplicate, api.Time(result.Due)}
+			item.OK = true
+			item.stored = &stored{
+				result.ID.String(), result.Seq, result.Duplicate, result.Differs, api.Time(result.Due),
+			}
 		} else {
-			item.Error = t.add(explainSend(result.Err, messages[i].Get(keyField) != nil))
+			item.Error = t.add(explainSend(result.Err, isKeyed(&messages[i])))
 		}
 	}
 	d.Failed = t.failed
