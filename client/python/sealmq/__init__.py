@@ -28,7 +28,7 @@ from ._errors import (
     UnavailableError,
 )
 from ._message import Message
-from ._models import Contents, Copy, Mailbox, Published, Requeued, Sent, StoredMessage
+from ._models import Contents, Copy, Mailbox, Published, Requeued, Restore, Sent, StoredMessage
 from ._options import ConnectOptions, Duration, Outgoing, SendOptions, WorkOptions
 from ._settings import MailboxSettings
 from ._version import __version__
@@ -56,6 +56,7 @@ __all__ = [
     "PublishError",
     "Published",
     "Requeued",
+    "Restore",
     "SealMQError",
     "SendOptions",
     "Sent",

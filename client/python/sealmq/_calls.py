@@ -8,11 +8,12 @@ from binascii import b2a_base64
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
+from functools import partial
 from typing import Any, Generic, TypeVar
 from urllib.parse import quote, urlencode
 
 from ._errors import BatchError, ConflictError, PublishError, SealMQError, make_argument_error, parse_problem
-from ._models import Contents, Copy, Delivery, Document, Mailbox, Published, Requeued, Sent, StoredMessage
+from ._models import Contents, Copy, Delivery, Document, Mailbox, Published, Requeued, Restore, Sent, StoredMessage
 from ._options import (
     Body,
     Duration,
@@ -30,6 +31,7 @@ from ._options import (
     to_seconds,
 )
 from ._settings import MailboxSettings
+from ._steps import StepCheck
 
 T = TypeVar("T")
 
@@ -115,19 +117,34 @@ def _repeat_safely(call: Call[T]) -> Call[T]:
 
 
 def _make_send(path: str, body: bytes | None, options: Mapping[str, Any], parse: Callable[[Document], T]) -> Call[T]:
-    keyed = options.get("idempotency_key") is not None
-    return Call("POST", path, parse, encode_headers(options), body, repeatable=keyed)
+    return Call("POST", path, parse, encode_headers(options), body, repeatable=_is_keyed(options))
+
+
+def _is_keyed(options: Mapping[str, object]) -> bool:
+    return options.get("idempotency_key") is not None or options.get("step") is not None
+
+
+def _make_single_send(path: str, body: bytes | None, options: Mapping[str, Any]) -> Call[Sent]:
+    step = StepCheck(options, body)
+
+    def parse(d: Document) -> Sent:
+        result = step.complete(d["mailbox"], d)
+        if "error" in result:
+            raise parse_problem(result["error"])
+        return Sent._parse(result)
+
+    return _make_send(path, body, options, parse)
 
 
 def send(mailbox: str, body: bytes | None, options: SendOptions) -> Call[Sent]:
     """Without a body, the caller supplies a stream."""
     check_names(options, SendOptions)
-    return _make_send(build_mailbox_path(mailbox, "/messages"), body, options, Sent._parse)
+    return _make_single_send(build_mailbox_path(mailbox, "/messages"), body, options)
 
 
 def reply(handle: str, body: Body, options: ReplyOptions) -> Call[Sent]:
     check_names(options, ReplyOptions)
-    return _make_send(f"/v1/messages/{_quote_name(handle)}/reply", to_bytes(body), options, Sent._parse)
+    return _make_single_send(f"/v1/messages/{_quote_name(handle)}/reply", to_bytes(body), options)
 
 
 def request(
@@ -146,11 +163,14 @@ def publish(
     check_names(options, MessageOptions)
     named = owners if isinstance(owners, str) else ",".join(owners)
     extended = {**options, "owner": named or None, "require_all": require_all or None}
-    return _make_send(f"/v1/topics/{_quote_name(topic)}/messages", to_bytes(body), extended, _parse_published)
+    content = to_bytes(body)
+    step = StepCheck(options, content)
+    return _make_send(f"/v1/topics/{_quote_name(topic)}/messages", content, extended, partial(_parse_published, step))
 
 
-def _parse_published(d: Document) -> Published:
-    published = Published([Copy._parse(c) for c in d["items"]], [Copy._parse(c) for c in d["skipped"]])
+def _parse_published(step: StepCheck, d: Document) -> Published:
+    recipients = [Copy._parse(step.complete(c["mailbox"], c)) for c in d["items"]]
+    published = Published(recipients, [Copy._parse(c) for c in d["skipped"]])
     failures = [copy.error for copy in published.recipients if copy.error]
     if not failures:
         return published
@@ -179,7 +199,9 @@ class Batch:
             raise TypeError("messages must be a list of bodies, not one body")
         self._path = build_mailbox_path(mailbox, "/batch")
         self._headers = encode_headers({"owner": owner})
-        self._messages = [_encode_outgoing(m if isinstance(m, Outgoing) else Outgoing(m)) for m in messages]
+        encoded = [_encode_outgoing(m if isinstance(m, Outgoing) else Outgoing(m)) for m in messages]
+        self._messages = [message for message, _ in encoded]
+        self._steps = [step for _, step in encoded]
         self._results: list[Sent | SealMQError] = []
         self._end = 0  # of the messages in the latest call
         self._failed = False
@@ -195,9 +217,10 @@ class Batch:
                 break
             self._end += 1
         part = self._messages[start : self._end]
-        call = make_json_call("POST", self._path, {"messages": part}, _parse_sent_list)
+        parse = partial(_parse_sent_list, self._steps[start : self._end])
+        call = make_json_call("POST", self._path, {"messages": part}, parse)
         call.headers.update(self._headers)
-        call.repeatable = all("idempotency_key" in message for message in part)
+        call.repeatable = all(_is_keyed(message) for message in part)
         return call
 
     def note_failure(self, error: SealMQError) -> None:
@@ -219,12 +242,15 @@ class Batch:
         raise error
 
 
-def _encode_outgoing(message: Outgoing) -> Document:
-    return {**encode_fields(message.options), "body": b2a_base64(to_bytes(message.body), newline=False).decode()}
+def _encode_outgoing(message: Outgoing) -> tuple[Document, StepCheck]:
+    body = to_bytes(message.body)
+    document = {**encode_fields(message.options), "body": b2a_base64(body, newline=False).decode()}
+    return document, StepCheck(message.options, body)
 
 
-def _parse_sent_list(d: Document) -> list[Sent | SealMQError]:
-    return [Sent._parse(item) if item["ok"] else parse_problem(item["error"]) for item in d["items"]]
+def _parse_sent_list(steps: Sequence[StepCheck], d: Document) -> list[Sent | SealMQError]:
+    items = [step.complete(d["mailbox"], item) for step, item in zip(steps, d["items"], strict=True)]
+    return [Sent._parse(item) if item["ok"] else parse_problem(item["error"]) for item in items]
 
 
 def receive(mailbox: str, max_messages: int, wait: float, options: ReceiveOptions) -> Call[list[Document]]:
@@ -352,6 +378,19 @@ def _make_retry_call(mailbox: str, selection: Document) -> Call[int]:
     return make_json_call("POST", build_mailbox_path(mailbox, "/retry"), selection, lambda d: int(d["messages"]))
 
 
+def cancel_scheduled(mailbox: str, seqs: Iterable[int]) -> list[Call[int]]:
+    return _make_cancel_calls(mailbox, "seqs", [str(seq) for seq in seqs])
+
+
+def cancel_sent(mailbox: str, ids: Iterable[str]) -> list[Call[int]]:
+    return _make_cancel_calls(mailbox, "ids", [ids] if isinstance(ids, str) else list(ids))
+
+
+def _make_cancel_calls(mailbox: str, kind: str, selection: list[str]) -> list[Call[int]]:
+    path = build_mailbox_path(mailbox, "/scheduled/cancel")
+    return [make_json_call("POST", path, {kind: part}, lambda d: int(d["messages"])) for part in _split(selection)]
+
+
 def add_up(parts: Sequence[Requeued]) -> Requeued:
     return Requeued(sum(part.messages for part in parts), sum(part.expired for part in parts))
 
@@ -382,6 +421,10 @@ class Replay:
     def outlasts(self, error: SealMQError) -> bool:
         """Report whether the replay goes on after an error, as one that follows does through an outage."""
         return self._follow and self._has_begun and error.retryable
+
+
+def last_restore() -> Call[Restore | None]:
+    return _make_query("/v1/restore", Restore._parse)
 
 
 def check_ready() -> Call[None]:

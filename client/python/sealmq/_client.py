@@ -13,7 +13,7 @@ from . import _calls, _jobs
 from ._endpoint import choose_endpoint
 from ._errors import SealMQError, make_closed_error
 from ._message import Message
-from ._models import Contents, Mailbox, Published, Requeued, Sent, StoredMessage
+from ._models import Contents, Mailbox, Published, Requeued, Restore, Sent, StoredMessage
 from ._options import (
     Body,
     ConnectOptions,
@@ -90,6 +90,10 @@ class Client:
         except SealMQError:
             return False
         return True
+
+    def last_restore(self) -> Restore | None:
+        """Ask the cluster for its newest restore from a backup. The result is None if it was never restored."""
+        return self._transport.perform(_calls.last_restore())
 
     def send(self, mailbox: str, body: Body | Stream, **options: Unpack[SendOptions]) -> Sent:
         """Send a message, and return when a majority of replicas has it on disk.
@@ -270,6 +274,17 @@ class Client:
         """Delete dead letters, and return their number."""
         calls = _calls.move_dead_letters("discard", mailbox, seqs)
         return _calls.add_up([self._transport.perform(call) for call in calls]).messages
+
+    def cancel_sent(self, mailbox: str, ids: Iterable[str]) -> int:
+        """Delete delayed messages that this service has sent, by the `id` of their `Sent`, and return their number.
+
+        Messages that are due or already cancelled do not count. A restore can bring a cancelled message back.
+        """
+        return sum(self._transport.perform(call) for call in _calls.cancel_sent(mailbox, ids))
+
+    def cancel_scheduled(self, mailbox: str, seqs: Iterable[int]) -> int:
+        """Like `cancel_sent`, for the owner of the mailbox. To list the messages, peek at the state "delayed"."""
+        return sum(self._transport.perform(call) for call in _calls.cancel_scheduled(mailbox, seqs))
 
     def replay(
         self, mailbox: str, *, start: str | int | datetime | None = None, follow: bool = False, strict: bool = False

@@ -127,7 +127,7 @@ def parse_problem(problem: Mapping[str, Any]) -> SealMQError:
     """Return the exception for an error document of the HTTP API."""
     code = problem["code"]
     if code == "no_route":
-        return SealMQError("unsupported", "the sidecar does not have this call", "Upgrade the sidecar")
+        return make_old_sidecar_error("this call")
     kind = _CLASS_BY_CODE.get(code) or _CLASS_BY_STATUS.get(problem["status"], SealMQError)
     hint = problem["hint"].replace("PUT /v1/mailboxes/NAME", "ensure_mailbox")
     hint = hint.replace("POST /v1/mailboxes/NAME/messages", "send")
@@ -140,6 +140,10 @@ def make_config_error(detail: str, hint: str) -> ConfigError:
 
 def make_argument_error(detail: str, hint: str = "") -> InvalidRequestError:
     return InvalidRequestError("bad_request", detail, hint)
+
+
+def make_old_sidecar_error(feature: str) -> SealMQError:
+    return SealMQError("unsupported", f"the sidecar does not have {feature}", "Upgrade the sidecar")
 
 
 def make_closed_error() -> SealMQError:

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, TypeAlias
 
-from ._errors import InvalidRequestError, SealMQError, parse_problem
+from ._errors import InvalidRequestError, SealMQError, make_old_sidecar_error, parse_problem
 from ._options import Priority, State
 from ._settings import SETTING_BY_OLD_NAME
 
@@ -35,10 +35,13 @@ class Sent:
     duplicate: bool
     """Whether an earlier send with the same idempotency key had already stored it."""
     due_at: datetime | None
+    differs: bool = False
+    """Whether it is the duplicate of a step whose stored message has another body."""
 
     @classmethod
     def _parse(cls, d: Document) -> Sent:
-        return cls(d["id"], int(d["seq"]), d["duplicate"], _parse_optional_time(d.get("due_at")))
+        due_at = _parse_optional_time(d.get("due_at"))
+        return cls(d["id"], int(d["seq"]), d["duplicate"], due_at, d.get("differs", False))
 
 
 @dataclass(frozen=True)
@@ -101,6 +104,28 @@ class Requeued:
     """How many of them are past their TTL. Only receivers with `expired=True` get those."""
 
 
+@dataclass(frozen=True)
+class Restore:
+    """A restore of the cluster from a backup. The nodes report it, and the client cannot verify it."""
+
+    incarnation: int
+    """A number that increases with each restore."""
+    at: datetime
+    recovery_point: datetime | None
+    """The backup has everything that was stored before this time. It is None if the cluster does not know it."""
+    exact: bool
+    """Whether the backup shows all mailboxes at one moment."""
+    from_incarnation: int | None
+    """The incarnation in which the backup was made. It is None if `recovery_point` is."""
+
+    @classmethod
+    def _parse(cls, d: Document) -> Restore | None:
+        if not d["restored_at"]:
+            return None
+        at, point = parse_time(d["restored_at"]), _parse_optional_time(d["recovery_point"])
+        return cls(int(d["incarnation"]), at, point, d["exact"], int(d["from"]) if "from" in d else None)
+
+
 class Contents:
     """A decrypted message. All its properties are authenticated end to end. Its repr shows no content."""
 
@@ -119,6 +144,16 @@ class Contents:
     def id(self) -> str:
         """The message ID, which is the same in every delivery."""
         return str(self._document["id"])
+
+    @property
+    def inbox_key(self) -> str:
+        """The key under which a receiver records the message, in the same transaction as its effect.
+
+        It is the same in every delivery. For a step or the row of an outbox, it is also the same in every copy.
+        """
+        if "inbox_key" not in self._document:
+            raise make_old_sidecar_error("inbox keys")
+        return str(self._document["inbox_key"])
 
     @property
     def sender(self) -> str:
@@ -238,6 +273,17 @@ class Delivery(Contents):
     _is_overdue = False  # The cause of the cancellation is the time limit.
     _deadline = math.inf  # The end of its time limit, by time.monotonic.
     _has_failed_nack = False  # A worker must not acknowledge the message then.
+
+    def __init__(self, document: Document) -> None:
+        super().__init__(document)
+        self._completed_steps: dict[tuple[str, str], bytes] = {}  # the hashes of their bodies, by mailbox and name
+
+    @property
+    def step_origin(self) -> str:
+        """Lets another process send the steps of this delivery, with `step=(origin, name)`."""
+        if "step_origin" not in self._document:
+            raise make_old_sidecar_error("steps")
+        return str(self._document["step_origin"])
 
     @property
     def handle(self) -> str:

@@ -6,7 +6,7 @@ import math
 import os
 from collections.abc import Mapping
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Any, Literal, TypeAlias, TypedDict
+from typing import TYPE_CHECKING, Any, Literal, Protocol, TypeAlias, TypedDict
 from urllib.parse import quote
 
 from ._errors import make_argument_error
@@ -21,6 +21,13 @@ Duration: TypeAlias = timedelta | float
 Body: TypeAlias = bytes | bytearray | memoryview | str
 State: TypeAlias = Literal["ready", "leased", "delayed", "waiting", "dead", "retained"]
 Priority: TypeAlias = Literal["low", "normal", "high", "urgent"]
+
+
+class StepInput(Protocol):
+    """A leased message."""
+
+    @property
+    def step_origin(self) -> str: ...
 
 
 class ConnectOptions(TypedDict, total=False):
@@ -53,6 +60,12 @@ class ReplyOptions(TypedDict, total=False):
 
     idempotency_key: str | None
     """Sends with the same key are stored once, so the send is safe to repeat."""
+    step: tuple[StepInput | str, str] | None
+    """A leased message or its `step_origin`, and a name, such as `(message, "bill")`. It replaces the idempotency key.
+
+    All deliveries of that message store the step once, and the first body wins. Send it on every delivery, never behind
+    an inbox, and before the ack. After a restore of the cluster, a step of an earlier delivery raises LeaseLostError.
+    """
     content_type: str | None
     headers: Mapping[str, str] | None
     """Up to 1 KiB of your own headers, which are encrypted with the body."""
@@ -145,6 +158,7 @@ _HEADER_BY_OPTION = {
     "receipt_to": "Sealmq-Receipt-To",
     "reply_to": "Sealmq-Reply-To",
     "require_all": "Sealmq-Require-All",
+    "step": "Sealmq-Step",
     "ttl": "Sealmq-TTL",
 }
 
@@ -175,6 +189,15 @@ def to_bytes(body: Body) -> bytes:
     return bytes(body)
 
 
+def split_step(step: object) -> tuple[StepInput | str, str]:
+    if not (isinstance(step, tuple) and len(step) == 2 and isinstance(step[1], str)):
+        raise TypeError("step must be a tuple of a received message and a name")
+    source, name = step
+    if not isinstance(source, str) and not hasattr(source, "step_origin"):
+        raise make_argument_error("a step needs a message that was received with a lease, or its step_origin")
+    return source, name
+
+
 def encode_fields(options: Mapping[str, object]) -> dict[str, Any]:
     """Return the options that are not None, in the form of JSON fields."""
     return {name: _encode_value(name, value) for name, value in options.items() if value is not None}
@@ -189,6 +212,9 @@ def _encode_value(name: str, value: object) -> object:
         return value.isoformat()
     if name == "correlation":
         return memoryview(value).hex()  # type: ignore[arg-type]  # It raises the TypeError.
+    if name == "step":
+        source, step_name = split_step(value)
+        return f"{source if isinstance(source, str) else source.step_origin} {step_name}"
     if isinstance(value, Mapping):
         return dict(value)
     return value

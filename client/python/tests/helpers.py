@@ -36,6 +36,8 @@ def wait(awaitable):
 
 
 def unwrap(value):
+    if isinstance(value, tuple):
+        return tuple(map(unwrap, value))
     return value.wrapped if isinstance(value, Blocking) else value
 
 
@@ -59,7 +61,7 @@ class Blocking:
         found = getattr(self.wrapped, name)
         if not inspect.ismethod(found):
             return found
-        return lambda *args, **options: make_blocking(found(*map(unwrap, args), **options))
+        return lambda *args, **options: make_blocking(found(*unwrap(args), **dict(map(unwrap, options.items()))))
 
     def __enter__(self):
         wait(self.wrapped.__aenter__())

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, NoReturn
 from .. import _calls, _jobs
 from .._endpoint import choose_endpoint
 from .._errors import SealMQError, make_closed_error
-from .._models import Contents, Mailbox, Published, Requeued, Sent, StoredMessage
+from .._models import Contents, Mailbox, Published, Requeued, Restore, Sent, StoredMessage
 from .._options import (
     Body,
     ConnectOptions,
@@ -80,6 +80,9 @@ class Client:
         except SealMQError:
             return False
         return True
+
+    async def last_restore(self) -> Restore | None:
+        return await self._transport.perform(_calls.last_restore())
 
     async def send(
         self, mailbox: str, body: Body | Stream | AsyncIterable[bytes], **options: Unpack[SendOptions]
@@ -224,6 +227,12 @@ class Client:
     async def discard_dead(self, mailbox: str, seqs: Iterable[int]) -> int:
         calls = _calls.move_dead_letters("discard", mailbox, seqs)
         return _calls.add_up([await self._transport.perform(call) for call in calls]).messages
+
+    async def cancel_sent(self, mailbox: str, ids: Iterable[str]) -> int:
+        return sum([await self._transport.perform(call) for call in _calls.cancel_sent(mailbox, ids)])
+
+    async def cancel_scheduled(self, mailbox: str, seqs: Iterable[int]) -> int:
+        return sum([await self._transport.perform(call) for call in _calls.cancel_scheduled(mailbox, seqs)])
 
     async def replay(
         self, mailbox: str, *, start: str | int | datetime | None = None, follow: bool = False, strict: bool = False
