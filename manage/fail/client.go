@@ -225,7 +225,7 @@ func Send(mailbox string, keyed bool, err error) error {
 		return err
 	case keyed:
 		return Advise(err,
-			"the message may have been stored. Retry with the same --dedup-key, which prevents a duplicate")
+			"the message may have been stored. Retry with the same --dedup-key or --step, which prevents a duplicate")
 	}
 	return Advise(err, "the message may have been stored, so a retry may create a duplicate: "+
 		"check with its receiver.\nNext time, add an idempotency key with --dedup-key KEY to make retries safe")

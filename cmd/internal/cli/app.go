@@ -325,8 +325,7 @@ func (a *App) Run(do func(context.Context, *client.Client, []string) error) func
 func (a *App) sayEvent(e client.Event) {
 	switch e.Kind {
 	case client.EventRestored:
-		a.Out.Say("the cluster was restored from a backup at %s: messages sent after that backup are lost, "+
-			"and messages acknowledged after it are redelivered", e.Restore.At.Format(time.RFC3339))
+		a.Out.Say("%s", describeRestore(e.Restore))
 	case client.EventWarning:
 		if e.Mailbox == "" {
 			a.Out.Say("warning: %v", e.Err)
@@ -339,6 +338,16 @@ func (a *App) sayEvent(e client.Event) {
 	if a.OnEvent != nil {
 		a.OnEvent(e)
 	}
+}
+
+// describeRestore says what a restore has done to the messages.
+func describeRestore(r client.Restore) string {
+	point := "that backup"
+	if !r.RecoveryPoint.IsZero() {
+		point = "its recovery point, " + r.RecoveryPoint.Format(time.RFC3339) + ","
+	}
+	return "the cluster was restored from a backup at " + r.At.Format(time.RFC3339) + ": messages sent after " + point +
+		" may be lost, and messages acknowledged after it may be redelivered"
 }
 
 // Env returns the environment for an operation that reports to this invocation's output.

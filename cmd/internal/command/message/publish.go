@@ -34,7 +34,8 @@ A subscriber that is full or paused is retried until --timeout. The others get t
 copies in the meantime. With --fail-fast, the command reports such a subscriber at once.
 Either way, the exit code is 9 if only some subscribers have got the message.
 
-The body and the flags are those of "sealmq send". To retry safely, use --dedup-key.`
+The body and the flags are those of "sealmq send". To retry safely, use --dedup-key or
+--step.`
 
 // NewPublishCommand returns the command "sealmq publish".
 func NewPublishCommand(a *cli.App) *cobra.Command {

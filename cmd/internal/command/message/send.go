@@ -49,6 +49,11 @@ with the same key within the mailbox's deduplication window (dedup-window, ten m
 default) are stored once. A duplicate does not change the first message, and does not
 bring it back if it was cancelled.
 
+A program that "sealmq work" runs can use --step NAME in place of --dedup-key. All
+deliveries of its message then store that step once, with one inbox key, and the first
+body wins. Give each message its own name, and send it on every delivery. If the cluster
+was restored since the delivery, the step fails with lease_lost. A step has up to 1 MiB.
+
 With --delay or --at, the message is delivered later. Until then, you can cancel it with
 "sealmq scheduled cancel". The TTL counts from the send, so the command warns if the time
 that remains after the delay is less than a day and less than a quarter of the TTL. It
@@ -66,8 +71,8 @@ Nodes can see the priority. It cannot be combined with an ordering key.
 
 With --delimiter, the input is split into messages of up to 1 MiB, and each is sent as
 soon as it is complete. With --dedup-key KEY, the messages get the keys KEY/1, KEY/2 and
-so on, so you can resend the same input after a failure. If the input is split into lines,
-a byte-order mark at its start is removed.
+so on, so you can resend the same input after a failure. Steps are numbered likewise. If
+the input is split into lines, a byte-order mark at its start is removed.
 
 With --reply, the command waits for a reply in the mailbox that has your name, or in the
 --reply-to mailbox. If you cannot receive from that mailbox, nothing is sent. To reply to
@@ -119,6 +124,7 @@ func NewSendCommand(a *cli.App) *cobra.Command {
 func (s *send) messageFlags(c *cobra.Command) {
 	c.Flags().StringVarP(&s.file, "file", "f", "", "send the contents of `FILE`; - is standard input")
 	c.Flags().StringVar(&s.key, "dedup-key", "", "idempotency `KEY`: repeated sends with the same key are stored once")
+	c.Flags().StringVar(&s.step, "step", "", "send as the step `NAME` of the message that sealmq work is handling")
 	c.Flags().StringVar(&s.orderKey, "order-key", "", "ordering `KEY`: messages with the same key are handled in order")
 	c.Flags().StringVar(&s.contentType, "content-type", "",
 		"content `TYPE` of the body, such as application/json")
@@ -171,12 +177,57 @@ func (s *send) checkFlags(cmd *cobra.Command) error {
 	if s.delimiter != nil && s.reply {
 		return fail.Usage("--delimiter and --reply cannot be combined: --reply works with a single message")
 	}
+	if cmd.Flags().Changed("step") {
+		return s.prepareStep()
+	}
 	return nil
+}
+
+// prepareStep checks --step, and finds the message whose step it is.
+func (s *send) prepareStep() error {
+	s.stepOrigin = os.Getenv(messagePrefix + stepOriginName)
+	switch {
+	case s.step == "" || len(s.step) > envelope.MaxStepNameBytes:
+		return fail.Usage("--step must have 1 to %d bytes", envelope.MaxStepNameBytes)
+	case s.key != "":
+		return fail.Usage("--step and --dedup-key cannot be combined: a step has its own idempotency key")
+	case s.reply:
+		return fail.Usage("--step and --reply cannot be combined: a repeated step would get no reply")
+	case s.stepOrigin == "":
+		return fail.Usage("--step needs $%s%s: run the command under sealmq work, or set the variable to the "+
+			"step_origin of a received message", messagePrefix, stepOriginName)
+	}
+	return nil
+}
+
+// isKeyed reports whether the command is safe to repeat.
+func (s *send) isKeyed() bool { return s.key != "" || s.step != "" }
+
+// keyOption returns the option that makes a message safe to repeat, or nil. suffix tells apart the messages of one
+// command.
+func (s *send) keyOption(suffix string) client.SendOption {
+	switch {
+	case s.step != "":
+		return client.StepFrom(s.stepOrigin, s.step+suffix)
+	case s.key != "":
+		return client.Key(s.key + suffix)
+	}
+	return nil
+}
+
+// noteOtherBody says if a step was stored with another body. The command cannot tell a redelivery from a program that
+// uses one name for two messages, and would lose the second.
+func (s *send) noteOtherBody(mailbox string, sent client.Sent) {
+	if sent.Differs {
+		s.Out.Line("note: " + mailbox + " already has this step with another body, which stays. If this is a " +
+			"different message, give it its own step name")
+	}
 }
 
 type send struct {
 	*cli.App
 	file, key, contentType string
+	step, stepOrigin       string
 	orderKey               string
 	owner                  string
 	reply                  bool
@@ -243,8 +294,8 @@ func (s *send) options() ([]client.SendOption, error) {
 	if s.compress {
 		options = append(options, client.Compress())
 	}
-	if s.key != "" {
-		options = append(options, client.Key(s.key))
+	if s.delimiter == nil { // Otherwise each message has a key of its own.
+		options = append(options, s.keyOption(""))
 	}
 	if s.orderKey != "" {
 		options = append(options, client.OrderKey(s.orderKey))
@@ -305,6 +356,7 @@ func (s *send) run(ctx context.Context, mailbox string, text []string) error {
 		if err != nil {
 			return fail.Needs(wire.ActionSend, mailbox, c, s.resumable(mailbox, sent, err))
 		}
+		s.noteOtherBody(mailbox, sent.Sent)
 		doc := api.SentOf(mailbox, sent.Sent, 0, began)
 		doc.BodyBytes, doc.Pieces, doc.ResumedBytes = sent.Bytes, sent.Pieces, sent.Resumed
 		doc.ReceiptTo = s.receiptTo
@@ -326,7 +378,7 @@ func (s *send) maybeStored(mailbox string, err error) error {
 		p := fail.Explain(err)
 		return &fail.Error{Exit: fail.ExitUsage, Code: p.Code, Message: p.Message, Hint: p.Hint, Err: err}
 	}
-	return fail.Send(mailbox, s.key != "", err)
+	return fail.Send(mailbox, s.isKeyed(), err)
 }
 
 // input opens the argument, a file, or stdin. A terminal is read only for messages that end with a delimiter.
@@ -433,7 +485,8 @@ func (s *send) printFanout(c *client.Client, doc api.Fanout, results []client.Fa
 		item := api.FanoutItem{Mailbox: r.Mailbox, Result: "stored"}
 		if e, failed := errors.AsType[*client.Error](r.Err); !failed {
 			item.ID, item.Seq, item.DueAt = r.ID.String(), r.Seq, api.Time(r.Due)
-			item.Duplicate, item.Shared = r.Duplicate, r.Shared
+			item.Duplicate, item.Differs, item.Shared = r.Duplicate, r.Differs, r.Shared
+			s.noteOtherBody(r.Mailbox, r.Sent)
 		} else if item.Result, item.Code = "failed", string(e.Code); e.Outcome == client.Unknown {
 			item.Result, unknown = "unknown", e
 		}
@@ -451,7 +504,7 @@ func (s *send) printFanout(c *client.Client, doc api.Fanout, results []client.Fa
 		case unknown != nil:
 			p := fail.Explain(s.maybeStored("", unknown))
 			f.Exit, f.Code, f.Hint, f.Err = p.Exit, p.Code, p.Hint, unknown
-		case all.Done > 0 && s.key != "":
+		case all.Done > 0 && s.isKeyed():
 			f.Hint = "run the same command again: it stores the message only in the mailboxes that do not have it"
 		case all.Done > 0:
 			f.Hint = "resend only to the mailboxes that failed. With --dedup-key KEY, " +
@@ -609,10 +662,7 @@ func (e *sendEach) round(ctx context.Context, sender *client.Sender, first []byt
 	}
 	var pending []*client.Pending
 	for i, body := range bodies {
-		options := e.options
-		if e.key != "" {
-			options = append(slices.Clip(options), client.Key(fmt.Sprintf("%s/%d", e.key, e.read+i+1)))
-		}
+		options := append(slices.Clip(e.options), e.keyOption(fmt.Sprintf("/%d", e.read+i+1)))
 		pending = append(pending, sender.Send(ctx, body, options...))
 	}
 	for i, p := range pending {
@@ -624,6 +674,7 @@ func (e *sendEach) round(ctx context.Context, sender *client.Sender, first []byt
 		if e.stored++; sent.Duplicate {
 			e.duplicates++
 		}
+		e.noteOtherBody(e.mailbox, sent)
 		if e.Out.JSON {
 			doc := api.SentOf(e.mailbox, sent, len(bodies[i]), began)
 			doc.ReceiptTo = e.receiptTo

@@ -48,6 +48,7 @@ These environment variables describe the message:
   _CONTENT_TYPE, _REPLY_TO, _CORRELATION, _PRIORITY
   SEALMQ_MESSAGE_SIGNED    true if the sender's organisation has signed its name, or false
   SEALMQ_MESSAGE_AFTER_GAP true if an earlier message of its ordering key was lost, or false
+  SEALMQ_MESSAGE_INBOX_KEY the key under which to record that the message was handled
   SEALMQ_MESSAGE_HEADERS   all headers, as a JSON object
   SEALMQ_HEADER_TRACE_ID   the header trace-id, and likewise for other simple names
   TRACEPARENT, TRACESTATE  its W3C trace context, if it has a valid one
@@ -55,6 +56,9 @@ These environment variables describe the message:
 The lease (visibility timeout) is extended automatically while the program runs. Delivery
 is at least once, so make the program idempotent. When the program exits, any processes
 that it left running are killed.
+
+To send onward without duplicates, the program runs "sealmq send --step NAME" on every
+delivery. That command finds the message in SEALMQ_MESSAGE_STEP_ORIGIN.
 
 A program that exceeds --time-limit is terminated with its child processes, and killed if
 it still runs after the --grace period. The exit codes 0, 65 and 75 keep their meaning, so
@@ -388,6 +392,9 @@ const (
 	headerPrefix  = "SEALMQ_HEADER_"
 )
 
+// stepOriginName follows messagePrefix in the variable that "send --step" reads.
+const stepOriginName = "STEP_ORIGIN"
+
 // inheritable removes the variables from an environment that a program would take for those of its message.
 func inheritable(environment []string) []string {
 	return slices.DeleteFunc(environment, func(v string) bool {
@@ -411,7 +418,7 @@ func messageVariables(m *client.Message) (environment []string) {
 		{"SENT_AT", api.Time(m.SentAt).String()}, {"SIZE", strconv.FormatInt(m.Size(), 10)},
 		{"CONTENT_TYPE", m.ContentType}, {"REPLY_TO", m.ReplyTo}, {"CORRELATION", hex.EncodeToString(m.Correlation)},
 		{"PRIORITY", m.Priority.String()}, {"SIGNED", strconv.FormatBool(m.Signed)},
-		{"AFTER_GAP", strconv.FormatBool(m.AfterGap)},
+		{"AFTER_GAP", strconv.FormatBool(m.AfterGap)}, {"INBOX_KEY", m.InboxKey()}, {stepOriginName, m.StepOrigin()},
 		{"HEADERS", strings.TrimSuffix(string(api.Marshal(headers)), "\n")},
 	} {
 		set(messagePrefix+v[0], v[1])
