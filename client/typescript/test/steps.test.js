@@ -1,10 +1,12 @@
 // Inbox keys, steps, and what a restore does to them.
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
+import { readFileSync } from 'node:fs'
 import { after, test } from 'node:test'
 import { restoreOf } from '../dist/client/restore.js'
-import { Writer } from '../dist/internal/bytes.js'
-import { Cluster, counts, next, take, until } from './cluster.js'
+import * as steps from '../dist/envelope/step.js'
+import { hex, unhex, Writer } from '../dist/internal/bytes.js'
+import { Cluster, counts, next, source, take, until } from './cluster.js'
 
 const cluster = await Cluster.start()
 after(() => cluster.end())
@@ -29,6 +31,23 @@ async function redeliver(message) {
   await message.retry()
   return next(bob, message.mailbox)
 }
+
+test('the vectors of inbox keys and steps', () => {
+  const vectors = JSON.parse(readFileSync(source('envelope/testdata/steps.json'), 'utf8'))
+  assert.ok(vectors.length)
+  for (const v of vectors) {
+    const content = { body: unhex(v.body), inboxToken: v.token ? unhex(v.token) : undefined, largeBytes: v.large_bytes }
+    const inboxKey = steps.inboxKeyOf(v.mailbox, v.sender, v.id, content.inboxToken)
+    const origin = { incarnation: BigInt(v.incarnation), source: steps.stepSourceOf(inboxKey, content) }
+    const token = steps.stepTokenOf(origin.source, v.step)
+    assert.deepEqual(
+      [inboxKey, hex(origin.source), steps.formatStepOrigin(origin), hex(token), steps.idempotencyKeyOf(token)],
+      [v.inbox_key, v.source, v.origin, v.step_token, v.idempotency_key],
+      v.name,
+    )
+    assert.deepEqual(steps.parseStepOrigin(v.origin), origin)
+  }
+})
 
 test('a step is stored once for all deliveries, and its first body wins', async () => {
   const [first, out] = [await deliver(), await makeMailbox()]
@@ -124,6 +143,7 @@ test('a handler that is held across a restore neither sends nor acknowledges', a
   for (const body of ['sends', 'returns']) await bob.send('in', body)
   assert.equal(bob.lastRestore, undefined)
 
+  const started = Date.now() - 1000
   let proceed
   const gate = new Promise((resolve) => (proceed = resolve))
   let [begun, backedUp] = [0, undefined]
@@ -145,6 +165,8 @@ test('a handler that is held across a restore neither sends nor acknowledges', a
   await cluster.restore()
   const [restore] = await restored
   assert.deepEqual(restore, bob.lastRestore)
+  assert.deepEqual([restore.from, restore.exact], [1n, true])
+  assert.ok(started < restore.recoveryPoint && restore.recoveryPoint < Date.now())
   assert.deepEqual((await cluster.client('bob')).lastRestore, restore)
 
   await until(() => begun === 4)
