@@ -112,7 +112,7 @@ class Restore:
     """A number that increases with each restore."""
     at: datetime
     recovery_point: datetime | None
-    """The backup has everything that was stored before this time. It is None if the cluster does not know it."""
+    """Messages that were stored after this time may be lost. It is None for a backup from below feature level 7."""
     exact: bool
     """Whether the backup shows all mailboxes at one moment."""
     from_incarnation: int | None

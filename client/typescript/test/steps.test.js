@@ -127,7 +127,7 @@ test('a recovery point is read from an option that is long enough', () => {
   const incarnation = 1_700_000_000_000_000_005n
   const value = new Writer().u64(1n).u64(1_699_999_000_000n).u8(1).done()
   const read = (value) => ({ ...restoreOf({ incarnation, options: [{ tag: 8, value }] }) })
-  const unknown = { incarnation, at: new Date(1_700_000_000_000), exact: false }
+  const unknown = { incarnation, at: new Date(1_700_000_000_000) }
   const known = { ...unknown, recoveryPoint: new Date(1_699_999_000_000), exact: true, from: 1n }
   assert.deepEqual(read(value), known)
   assert.deepEqual(read(Buffer.concat([value, value])), known)

@@ -12,7 +12,7 @@ export interface Notices {
   /** An outage is over. */
   recovered: []
   /** The cluster was restored from a backup. Resend the messages that may have been lost. */
-  restore: [restore: Restore]
+  restore: [restore: { [K in keyof Restore]: Restore[K] }]
   /** A pin was updated to a new key, which the pinned key or the organisation has signed. */
   newKey: [name: string, fingerprint: string]
   /** The client fetched its renewed certificate. */

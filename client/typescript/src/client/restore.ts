@@ -7,11 +7,14 @@ export interface Restore {
   /** The incarnation that the restore has begun; see `Client.incarnation`. */
   incarnation: bigint
   at: Date
-  /** The backup has everything that was stored before this time. It is missing if the cluster does not know it. */
+  /**
+   * Messages that were stored after this time may be lost. It is missing, like the fields below, if the backup was
+   * created below feature level 7.
+   */
   recoveryPoint?: Date
   /** Whether the backup shows all mailboxes at one moment. */
-  exact: boolean
-  /** The incarnation in which the backup was made. It is missing if `recoveryPoint` is. */
+  exact?: boolean
+  /** The incarnation in which the backup was made. */
   from?: bigint
 }
 
@@ -21,7 +24,7 @@ const RECOVERY_BYTES = 17
 export function restoreOf(hello: Pick<Fields<'hello_reply'>, 'incarnation' | 'options'>): Restore | undefined {
   const { incarnation } = hello
   if (!restoredAt(incarnation)) return undefined
-  const restore: Restore = withJSON({ incarnation, at: new Date(restoredAt(incarnation)), exact: false })
+  const restore: Restore = withJSON({ incarnation, at: new Date(restoredAt(incarnation)) })
   const recovery = option(hello.options, OPTION.hello_reply.recovery)
   if (!recovery || recovery.length < RECOVERY_BYTES) return restore
   const r = new Reader(recovery)
