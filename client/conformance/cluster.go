@@ -64,10 +64,14 @@ func (c *cluster) start(ctx context.Context, flags string, commands ...string) (
 		return err
 	}
 	c.Tree = filepath.Join(c.dir, "c")
-	for _, words := range append([]string{
+	return c.doAll(ctx, append([]string{
 		"init --out c --nodes 1 --groups 2 --classical-clients --port " + strconv.Itoa(c.port) + " " + flags,
 		"start n1", "grant add * manage,send >", "org withdraw * >",
-	}, commands...) {
+	}, commands...)...)
+}
+
+func (c *cluster) doAll(ctx context.Context, commands ...string) error {
+	for _, words := range commands {
 		if err := c.do(ctx, strings.Fields(words)); err != nil {
 			return err
 		}
@@ -105,7 +109,8 @@ func (c *cluster) ask(words string, _ map[string]any) error {
 
 func (c *cluster) answer(ctx context.Context) (answer, error) { return answer{}, c.do(ctx, c.asked) }
 
-// do starts or stops a node, moves a file, or runs a command of the sealmq program.
+// do starts or stops a node, moves a file, backs up or restores the cluster, or
+// runs a command of the sealmq program.
 func (c *cluster) do(ctx context.Context, words []string) error {
 	switch {
 	case len(words) == 2 && words[0] == "start":
@@ -113,6 +118,10 @@ func (c *cluster) do(ctx context.Context, words []string) error {
 	case len(words) == 2 && words[0] == "stop":
 		c.KillNode(words[1])
 		return nil
+	case len(words) == 1 && words[0] == "back-up":
+		return c.backUp(ctx)
+	case len(words) == 1 && words[0] == "restore":
+		return c.restore(ctx)
 	case len(words) == 3 && words[0] == "move":
 		return os.Rename(filepath.Join(c.dir, words[1]), filepath.Join(c.dir, words[2]))
 	}

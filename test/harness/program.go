@@ -28,13 +28,22 @@ func (p *Program) ContextFile() string { return filepath.Join(p.Tree, "context.t
 
 // Run runs a command as the operator. The error includes the command's output.
 func (p *Program) Run(ctx context.Context, arguments ...string) error {
+	_, err := p.ReadOutput(ctx, arguments...)
+	return err
+}
+
+// ReadOutput is like [Program.Run], and returns the command's standard output.
+func (p *Program) ReadOutput(ctx context.Context, arguments ...string) ([]byte, error) {
 	command := exec.CommandContext(ctx, p.Binary, arguments...)
 	command.Dir = filepath.Dir(p.Tree)
 	command.Env = []string{"HOME=" + command.Dir, "SEALMQ_CONTEXT=" + p.ContextFile()}
-	if output, err := command.CombinedOutput(); err != nil {
-		return fmt.Errorf("sealmq %s: %w: %s", strings.Join(arguments, " "), err, output)
+	var said strings.Builder
+	command.Stderr = &said
+	output, err := command.Output()
+	if err != nil {
+		return nil, fmt.Errorf("sealmq %s: %w: %s%s", strings.Join(arguments, " "), err, output, &said)
 	}
-	return nil
+	return output, nil
 }
 
 // StartNodes starts nodes together, since none is ready without a majority, and waits until all are ready.

@@ -11,7 +11,7 @@ import time
 
 import sealmq
 
-LACKS = ["fanout", "labels", "scheduled", "receipts", "renew_keys", "without_files", "resume"]
+LACKS = ["fanout", "labels", "receipts", "renew_keys", "without_files", "resume"]
 PATIENCE = 600
 
 
@@ -32,12 +32,8 @@ def list_copies(copies):
     return [{"mailbox": c.mailbox, "code": c.error.code if c.error else "ok", "shared": c.shared} for c in copies]
 
 
-def send_options(r):
-    options = {name: r.get(name) for name in ("order_key", "priority", "compress", "headers", "content_type")}
-    options |= {"reply_to": r.get("reply_to"), "receipt_to": r.get("receipt_to"), "idempotency_key": r.get("key")}
-    options |= {"delay": seconds(r.get("delay")), "ttl": seconds(r.get("ttl"))}
-    options["correlation"] = bytes.fromhex(r.get("correlation", ""))
-    return {name: value for name, value in options.items() if value}
+def describe_sent(sent):
+    return {"id": sent.id, "duplicate": sent.duplicate, "differs": sent.differs}
 
 
 class Driver:
@@ -45,6 +41,15 @@ class Driver:
         self.mq = None
         self.held = []
         self.source = None
+
+    def build_options(self, r):
+        options = {name: r.get(name) for name in ("order_key", "priority", "compress", "headers", "content_type")}
+        options |= {"reply_to": r.get("reply_to"), "receipt_to": r.get("receipt_to"), "idempotency_key": r.get("key")}
+        options |= {"delay": seconds(r.get("delay")), "ttl": seconds(r.get("ttl"))}
+        options["correlation"] = bytes.fromhex(r.get("correlation", ""))
+        if "step" in r:
+            options["step"] = (r.get("origin") or self.held[int(r["ref"])], r["step"])
+        return {name: value for name, value in options.items() if value}
 
     def hello(self, r):
         return {"name": "Python", "lacks": LACKS}
@@ -87,22 +92,22 @@ class Driver:
         body, kind = r["body"], r.get("source", "once")
         if r.get("stream") and kind != "used":
             self.source = {"once": lambda b: iter([b]), "sized": io.BytesIO, "broken": break_after}[kind](body)
-        sent = self.mq.send(r["mailbox"], self.source if r.get("stream") else body, **send_options(r))
-        return {"id": sent.id, "duplicate": sent.duplicate}
+        sent = self.mq.send(r["mailbox"], self.source if r.get("stream") else body, **self.build_options(r))
+        return describe_sent(sent)
 
     def publish(self, r):
         try:
-            published = self.mq.publish(r["mailbox"], r["body"], owners=r.get("owners", []), **send_options(r))
+            published = self.mq.publish(r["mailbox"], r["body"], owners=r.get("owners", []), **self.build_options(r))
         except sealmq.PublishError as error:
             published = error.published
         return {"recipients": list_copies(published.recipients), "skipped": list_copies(published.skipped)}
 
     def request(self, r):
-        return self.describe(self.mq.request(r["mailbox"], r["body"], **send_options(r)))
+        return self.describe(self.mq.request(r["mailbox"], r["body"], **self.build_options(r)))
 
     def describe(self, m):
         names = ["mailbox", "id", "sender", "trust", "signed", "priority", "content_type", "reply_to", "headers"]
-        described = {name: getattr(m, name) for name in names}
+        described = {name: getattr(m, name) for name in [*names, "inbox_key"]}
         with self.mq.open_body(m) as body:
             described |= {"body": encode(body.read()), "large": m.is_large}
         described["correlation"] = m.correlation and m.correlation.hex()
@@ -110,6 +115,7 @@ class Driver:
             self.held.append(m)
             described |= {"ref": str(len(self.held) - 1), "seq": str(m.seq), "handle": m.handle}
             described |= {"attempt": m.attempt, "failures": m.failures, "last_try": m.last_try}
+            described["step_origin"] = m.step_origin
         return described
 
     def receive(self, r):
@@ -151,7 +157,7 @@ class Driver:
         self.held[int(r["ref"])].extend(seconds(r.get("lease")))
 
     def reply(self, r):
-        self.held[int(r["ref"])].reply(r["body"])
+        return describe_sent(self.held[int(r["ref"])].reply(r["body"], **self.build_options(r)))
 
     def peek(self, r):
         return [describe_stored(s) for s in self.mq.peek(r["mailbox"], states=r.get("states"))]
@@ -165,12 +171,28 @@ class Driver:
     def requeue(self, r):
         return {"messages": self.mq.requeue(r["mailbox"], [int(r["seq"])]).messages}
 
+    def scheduled(self, r):
+        return [{"seq": str(s.seq), "id": s.id} for s in self.mq.peek(r["mailbox"], states=["delayed"])]
+
+    def cancel(self, r):
+        if "id" in r:
+            return {"messages": self.mq.cancel_sent(r["mailbox"], [r["id"]])}
+        return {"messages": self.mq.cancel_scheduled(r["mailbox"], [int(r["seq"])])}
+
+    def last_restore(self, r):
+        if not (last := self.mq.last_restore()):
+            return {"restored": False}
+        described = {"restored": True, "incarnation": str(last.incarnation), "exact": last.exact}
+        point = last.recovery_point and str(int(last.recovery_point.timestamp()))
+        return described | {"from": str(last.from_incarnation), "recovery_point": point}
+
 
 def describe_stored(s):
     described = {"seq": str(s.seq), "state": s.state, "failures": s.failures, "last_error": s.last_error}
     described["ttl"] = round((s.expires_at - s.stored_at).total_seconds() * 1000)
     if m := s.message:
         described |= {"body": encode(m.body), "sender": m.sender, "mailbox": m.mailbox, "reply_to": m.reply_to}
+        described["inbox_key"] = m.inbox_key
     return described
 
 

@@ -27,6 +27,7 @@ const settingsOf = ({ keys_last, ...settings } = {}) => ({ ...settings, keysLast
 const sendOptions = (r) => ({
   ...patient,
   key: r.key,
+  step: r.step === undefined ? undefined : [r.origin ?? held[r.ref], r.step],
   orderKey: r.order_key,
   priority: r.priority,
   delay: r.delay,
@@ -51,6 +52,8 @@ function sourceOf({ source = 'once', body }) {
   return lastSource
 }
 
+const describeSent = ({ id, duplicate, differs = false }) => ({ id, duplicate, differs })
+
 const recipients = (results) =>
   results.map(({ mailbox, error, shared }) => ({ mailbox, code: error?.code ?? 'ok', shared }))
 
@@ -59,7 +62,7 @@ async function describe(m) {
   return {
     ...{ ref: `${held.push(m) - 1}`, seq: `${m.seq}`, body: (await buffer(m.stream(patient))).toString('base64') },
     ...{ mailbox, id, sender, trust, signed, attempt, priority, large, headers },
-    ...{ failures: m.failures, last_try: m.lastTry },
+    ...{ failures: m.failures, last_try: m.lastTry, inbox_key: m.inboxKey, step_origin: m.stepOrigin },
     ...{ content_type: m.contentType, reply_to: m.replyTo, correlation: m.correlation?.toString('hex') },
   }
 }
@@ -68,6 +71,7 @@ const stored = (s) => ({
   ...{ seq: `${s.seq}`, state: s.state, failures: s.failures, ttl: s.expires - s.storedAt },
   ...{ body: s.message?.body.toString('base64'), last_error: s.lastError?.text },
   ...{ sender: s.message?.sender, mailbox: s.message?.mailbox, reply_to: s.message?.replyTo },
+  inbox_key: s.message?.inboxKey,
 })
 
 const operations = {
@@ -101,8 +105,8 @@ const operations = {
 
   send: (r) =>
     r.stream
-      ? client.sendStream(r.mailbox, sourceOf(r), sendOptions(r))
-      : client.send(r.mailbox, r.body, sendOptions(r)),
+      ? client.sendStream(r.mailbox, sourceOf(r), sendOptions(r)).then(describeSent)
+      : client.send(r.mailbox, r.body, sendOptions(r)).then(describeSent),
   fanout: (r) =>
     client
       .fanout(r.mailboxes, r.body, sendOptions(r))
@@ -149,14 +153,22 @@ const operations = {
     return held[ref].reject({ delay: delay ?? 0, cause: reason, final: kind === 'final' })
   },
   extend: ({ ref, lease }) => held[ref].extend(lease),
-  reply: ({ ref, body }) => held[ref].reply(body, patient),
+  reply: ({ ref, body, step }) =>
+    held[ref].reply(body, { ...patient, step: step && [held[ref], step] }).then(describeSent),
 
   peek: ({ mailbox, states }) => each(client.peek(mailbox, { states, ...patient }), stored),
   replay: ({ mailbox, seq }) => each(client.replay(mailbox, { from: seq, ...patient }), stored),
   dead: ({ mailbox }) => each(client.deadLetters(mailbox, patient), (m) => m),
   requeue: ({ mailbox, seq }) => client.requeue(mailbox, [seq], patient),
   scheduled: ({ mailbox }) => each(client.scheduled(mailbox, patient), (m) => m),
-  cancel: async ({ mailbox, seq }) => ({ messages: await client.cancelScheduled(mailbox, [seq], patient) }),
+  cancel: async ({ mailbox, seq, id }) => ({
+    messages: await (id ? client.cancelSent(mailbox, [id], patient) : client.cancelScheduled(mailbox, [seq], patient)),
+  }),
+  last_restore() {
+    const last = client.lastRestore
+    const point = last?.recoveryPoint && `${Math.floor(last.recoveryPoint / 1000)}`
+    return { ...last?.toJSON(), restored: last !== undefined, recovery_point: point }
+  },
 }
 
 async function answer({ op, body, ...request }) {

@@ -97,7 +97,10 @@ test('replies, fan-outs, topics and small streams can be steps', async () => {
   const sendAll = async (input, text) => {
     const body = text.repeat(100)
     const copies = await bob.fanout(boxes, body, { step: [input, 'fan'], compress: true })
-    assert.deepEqual(copies.map((copy) => copy.shared), [true, false])
+    assert.deepEqual(
+      copies.map((copy) => copy.shared),
+      [true, false],
+    )
     const { recipients } = await bob.publish('news.*', body, { step: [input, 'topic'] })
     const reply = await input.reply(body, { step: [input, 'reply'] })
     const stream = await bob.sendStream(boxes[0], Buffer.from(body), { step: [input, 'stream'] })
@@ -144,20 +147,21 @@ test('a handler that is held across a restore neither sends nor acknowledges', a
   assert.equal(bob.lastRestore, undefined)
 
   const started = Date.now() - 1000
-  let proceed
-  const gate = new Promise((resolve) => (proceed = resolve))
+  const gate = new AbortController()
+  const opened = once(gate.signal, 'abort')
   let [begun, backedUp] = [0, undefined]
-  const outcomes = []
+  const refusals = []
   const handle = async (message) => {
     const name = message.text()
     const send = (step) => bob.send('out', `${name} ${step}`, { step: [message, step], orderKey: name })
     const isHeld = !bob.lastRestore
-    await (backedUp ??= cluster.backUp()) // The backup has both messages, and none of their steps.
+    backedUp ??= cluster.backUp()
+    await backedUp // The backup has both messages, and none of their steps.
     await send('first')
     begun++
-    await gate
+    await opened
     if (isHeld && name === 'returns') return
-    await send('second').catch((e) => Promise.reject(outcomes.push(e.code) && e))
+    await send('second').catch((e) => refusals.push(e.code))
   }
   const working = bob.work('in', handle, { concurrency: 4, credit: 4 })
   await until(() => begun === 2)
@@ -170,12 +174,15 @@ test('a handler that is held across a restore neither sends nor acknowledges', a
   assert.deepEqual((await cluster.client('bob')).lastRestore, restore)
 
   await until(() => begun === 4)
-  proceed()
+  gate.abort()
   const arrived = []
   while (arrived.length < 4) arrived.push(...(await take(bob, 'out')))
   for (const name of ['sends', 'returns'])
-    assert.deepEqual(arrived.filter((text) => text.startsWith(name)), [`${name} first`, `${name} second`])
-  assert.deepEqual(outcomes, ['lease_lost'])
+    assert.deepEqual(
+      arrived.filter((text) => text.startsWith(name)),
+      [`${name} first`, `${name} second`],
+    )
+  assert.deepEqual(refusals, ['lease_lost'])
   await until(async () => !Object.keys(await counts(bob, 'in')).length)
   await bob.close()
   await working

@@ -46,7 +46,7 @@ func Serve(in io.Reader, out io.Writer) error {
 		"receive": d.receive, "work": d.work, "receipt": d.receipt,
 		"ack": d.settle, "nack": d.settle, "extend": d.settle, "reply": d.settle,
 		"peek": d.peek, "replay": d.replay, "dead": d.dead, "requeue": d.move,
-		"scheduled": d.scheduled, "cancel": d.move, "set": d.set, "resume": d.resume,
+		"scheduled": d.scheduled, "cancel": d.move, "set": d.set, "resume": d.resume, "last_restore": d.lastRestore,
 		"disconnect": func(*request) (any, error) { return nil, d.c.Close() },
 	}
 	for name, op := range ops {
@@ -201,7 +201,7 @@ var priorities = map[string]client.Priority{
 	"low": client.PriorityLow, "high": client.PriorityHigh, "urgent": client.PriorityUrgent,
 }
 
-func sendOptions(r *request) (all []client.SendOption) {
+func (d *driver) sendOptions(r *request) (all []client.SendOption) {
 	add := func(wanted bool, o client.SendOption) {
 		if wanted {
 			all = append(all, o)
@@ -220,11 +220,16 @@ func sendOptions(r *request) (all []client.SendOption) {
 	add(r.Correlation != "", client.Correlation(correlation))
 	add(r.ReceiptTo != "", client.ReceiptTo(r.ReceiptTo))
 	add(r.Owners != nil, client.AllowOwners(r.Owners...))
+	if input, err := d.findHeld(r); err == nil {
+		add(r.Step != "", client.StepOf(input, r.Step))
+	} else {
+		add(r.Step != "", client.StepFrom(r.Origin, r.Step))
+	}
 	return all
 }
 
 func sent(s client.Sent) object {
-	return object{"id": s.ID.String(), "seq": seqText(s.Seq), "duplicate": s.Duplicate}
+	return object{"id": s.ID.String(), "seq": seqText(s.Seq), "duplicate": s.Duplicate, "differs": s.Differs}
 }
 
 func (d *driver) send(r *request) (any, error) {
@@ -232,10 +237,10 @@ func (d *driver) send(r *request) (any, error) {
 		if r.Source != "used" {
 			d.source = r.OpenStream()
 		}
-		u, err := d.c.SendReader(d.ctx, r.Mailbox, d.source, sendOptions(r)...)
+		u, err := d.c.SendReader(d.ctx, r.Mailbox, d.source, d.sendOptions(r)...)
 		return sent(u.Sent), err
 	}
-	s, err := d.c.Send(d.ctx, r.Mailbox, r.Body, sendOptions(r)...)
+	s, err := d.c.Send(d.ctx, r.Mailbox, r.Body, d.sendOptions(r)...)
 	return sent(s), err
 }
 
@@ -252,7 +257,7 @@ func recipients(results []client.FanoutResult) []object {
 }
 
 func (d *driver) fanout(r *request) (any, error) {
-	results, err := d.c.Fanout(d.ctx, r.Mailboxes, r.Body, sendOptions(r)...)
+	results, err := d.c.Fanout(d.ctx, r.Mailboxes, r.Body, d.sendOptions(r)...)
 	if len(results) == 0 {
 		return nil, err
 	}
@@ -260,12 +265,12 @@ func (d *driver) fanout(r *request) (any, error) {
 }
 
 func (d *driver) publish(r *request) (any, error) {
-	p, err := d.c.Publish(d.ctx, r.Mailbox, r.Body, sendOptions(r)...)
+	p, err := d.c.Publish(d.ctx, r.Mailbox, r.Body, d.sendOptions(r)...)
 	return object{"recipients": recipients(p.Recipients), "skipped": recipients(p.Skipped)}, err
 }
 
 func (d *driver) request(r *request) (any, error) {
-	m, err := d.c.Request(d.ctx, r.Mailbox, r.Body, sendOptions(r)...)
+	m, err := d.c.Request(d.ctx, r.Mailbox, r.Body, d.sendOptions(r)...)
 	if err != nil {
 		return nil, err
 	}
@@ -290,7 +295,7 @@ func (d *driver) describe(m *client.Message) (object, error) {
 		"sender": m.Sender, "trust": m.Trust, "signed": m.Signed, "attempt": m.Attempt, "priority": m.Priority.String(),
 		"body": body, "large": m.IsLarge(), "headers": m.Headers, "content_type": m.ContentType, "reply_to": m.ReplyTo,
 		"correlation": hex.EncodeToString(m.Correlation), "failures": m.Failures, "last_try": m.LastTry,
-		"handle": m.Handle(),
+		"handle": m.Handle(), "inbox_key": m.InboxKey(), "step_origin": m.StepOrigin(),
 	}, err
 }
 
@@ -358,18 +363,26 @@ func (d *driver) receipt(r *request) (any, error) {
 	return result, got.Ack(d.ctx)
 }
 
-func (d *driver) settle(r *request) (any, error) {
+func (d *driver) findHeld(r *request) (*client.Message, error) {
 	i, err := strconv.Atoi(r.Ref)
 	if err != nil || i < 0 || i >= len(d.held) {
 		return nil, fmt.Errorf("no message has the ref %q", r.Ref)
 	}
-	switch m := d.held[i]; r.Op {
+	return d.held[i], nil
+}
+
+func (d *driver) settle(r *request) (any, error) {
+	m, err := d.findHeld(r)
+	if err != nil {
+		return nil, err
+	}
+	switch r.Op {
 	case "ack":
 		return nil, m.Ack(d.ctx)
 	case "extend":
 		return nil, m.Extend(d.ctx, millis(r.Lease))
 	case "reply":
-		s, err := m.Reply(d.ctx, r.Body)
+		s, err := m.Reply(d.ctx, r.Body, d.sendOptions(r)...)
 		return sent(s), err
 	default:
 		return nil, d.nack(m, r)
@@ -394,6 +407,7 @@ func stored(s *client.StoredMessage) any {
 		"ttl": s.Expires.Sub(s.StoredAt).Milliseconds()}
 	if m := s.Message; m != nil {
 		o["body"], o["sender"], o["mailbox"], o["reply_to"] = m.Body, m.Sender, m.Mailbox, m.ReplyTo
+		o["inbox_key"] = m.InboxKey()
 	}
 	if s.LastError != nil {
 		o["last_error"] = s.LastError.Text
@@ -421,7 +435,17 @@ func (d *driver) scheduled(r *request) (any, error) {
 	return each(list, func(m client.ScheduledMessage) any { return object{"seq": seqText(m.Seq), "id": m.ID.String()} })
 }
 
+func (d *driver) lastRestore(*request) (any, error) {
+	last := d.c.LastRestore()
+	return object{"restored": !last.At.IsZero(), "incarnation": seqText(last.Incarnation), "exact": last.Exact,
+		"from": seqText(last.From), "recovery_point": strconv.FormatInt(last.RecoveryPoint.Unix(), 10)}, nil
+}
+
 func (d *driver) move(r *request) (any, error) {
+	if id, _ := hex.DecodeString(r.ID); len(id) == len(client.MessageID{}) {
+		n, err := d.c.CancelSent(d.ctx, r.Mailbox, client.MessageID(id))
+		return object{"messages": n}, err
+	}
 	seq, err := strconv.ParseUint(r.Seq, 10, 64)
 	if err != nil {
 		return nil, err

@@ -29,7 +29,7 @@ type (
 )
 
 var hello = protocol.Hello{Name: "HTTP sidecar", Lacks: []string{
-	"fanout", "scheduled", "receipts", "renew_keys", "labels", "without_files", "used_streams",
+	"fanout", "receipts", "renew_keys", "labels", "without_files", "used_streams", "step_reuse",
 }}
 
 type driver struct {
@@ -38,6 +38,7 @@ type driver struct {
 	client             http.Client
 	sidecar            *exec.Cmd
 	url, token         string
+	origins            map[string]string // the step origins of the received messages, by handle
 }
 
 // Serve answers requests until in ends. program is the path of sealmq.
@@ -47,7 +48,7 @@ func Serve(program string, in io.Reader, out io.Writer) error {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	d := &driver{program: program, tokenFile: filepath.Join(dir, "token")}
+	d := &driver{program: program, tokenFile: filepath.Join(dir, "token"), origins: map[string]string{}}
 	d.client.Transport = &http.Transport{} // without a proxy
 	defer d.stop()
 	ops := protocol.Operations{
@@ -56,6 +57,7 @@ func Serve(program string, in io.Reader, out io.Writer) error {
 		"ack": d.settle, "nack": d.settle, "extend": d.settle, "peek": d.peek, "set": d.ensure,
 		"request": d.request, "disconnect": d.disconnect, "work": d.work, "replay": d.replay, "dead": d.listDead,
 		"requeue": d.requeue, "list": d.list, "purge": d.purge, "delete": d.delete,
+		"scheduled": d.listScheduled, "cancel": d.cancel, "last_restore": d.lastRestore,
 		// Any sidecar of the identity takes a handle as it is.
 		"resume": func(r *request) (any, error) { return object{"ref": r.Handle}, nil },
 	}
@@ -204,7 +206,7 @@ func (d *driver) show(r *request) (any, error) {
 	return m, err
 }
 
-func sendHeader(r *request) http.Header {
+func (d *driver) sendHeader(r *request) http.Header {
 	h := http.Header{}
 	for name, value := range given(map[string]string{
 		"Content-Type": r.ContentType, "Idempotency-Key": r.Key, "Sealmq-Delay": number(r.Delay, "ms"),
@@ -212,6 +214,9 @@ func sendHeader(r *request) http.Header {
 		"Sealmq-Reply-To": r.ReplyTo, "Sealmq-Correlation": r.Correlation, "Sealmq-Owner": strings.Join(r.Owners, ","),
 	}) {
 		h.Set(name, value.(string))
+	}
+	if r.Step != "" {
+		h.Set("Sealmq-Step", cmp.Or(r.Origin, d.origins[r.Ref])+" "+r.Step)
 	}
 	if r.Compress {
 		h.Set("Sealmq-Compress", "true")
@@ -230,15 +235,15 @@ func (d *driver) send(r *request) (any, error) {
 	if r.Stream {
 		body = r.OpenStream()
 	}
-	var sent object
-	_, err := d.do(http.MethodPost, path, sendHeader(r), body, &sent)
+	sent := object{"differs": false}
+	_, err := d.do(http.MethodPost, path, d.sendHeader(r), body, &sent)
 	return sent, err
 }
 
 func (d *driver) request(r *request) (any, error) {
 	reply := object{}
 	path := mailboxPath(r) + "/request?timeout=" + number(min(r.Limit(), 10*time.Minute).Milliseconds(), "ms")
-	_, err := d.do(http.MethodPost, path, sendHeader(r), bytes.NewReader(r.Body), &reply)
+	_, err := d.do(http.MethodPost, path, d.sendHeader(r), bytes.NewReader(r.Body), &reply)
 	addDefaults(reply)
 	return reply, err
 }
@@ -254,7 +259,7 @@ func addDefaults(m object) {
 func (d *driver) publish(r *request) (any, error) {
 	var p struct{ Items, Skipped []object }
 	path := "/v1/topics/" + url.PathEscape(r.Mailbox) + "/messages"
-	_, err := d.do(http.MethodPost, path, sendHeader(r), bytes.NewReader(r.Body), &p)
+	_, err := d.do(http.MethodPost, path, d.sendHeader(r), bytes.NewReader(r.Body), &p)
 	for _, item := range append(p.Items, p.Skipped...) {
 		item["code"] = "ok"
 		if problem, failed := item["error"].(object); failed {
@@ -287,6 +292,7 @@ func (d *driver) receive(r *request) (any, error) {
 func (d *driver) completeMessage(m object) (err error) {
 	path, large := m["body_url"].(string)
 	m["ref"], m["large"] = m["handle"], large
+	d.origins[fmt.Sprint(m["handle"])] = fmt.Sprint(m["step_origin"])
 	addDefaults(m)
 	if large {
 		m["body"] = new([]byte)
@@ -398,6 +404,33 @@ func (d *driver) listDead(r *request) (any, error) {
 	return page.Items, err
 }
 
+func (d *driver) listScheduled(r *request) (any, error) {
+	var page struct{ Items []object }
+	_, err := d.do(http.MethodGet, mailboxPath(r)+"/messages?state=delayed", nil, nil, &page)
+	return page.Items, err
+}
+
+func (d *driver) cancel(r *request) (any, error) {
+	selection, cancelled := object{"seqs": []string{r.Seq}}, object{}
+	if r.ID != "" {
+		selection = object{"ids": []string{r.ID}}
+	}
+	_, err := d.doJSON(http.MethodPost, mailboxPath(r)+"/scheduled/cancel", selection, &cancelled)
+	return cancelled, err
+}
+
+func (d *driver) lastRestore(*request) (any, error) {
+	var last struct {
+		Incarnation, From string
+		Exact             bool
+		RestoredAt        time.Time `json:"restored_at"`
+		RecoveryPoint     time.Time `json:"recovery_point"`
+	}
+	_, err := d.do(http.MethodGet, "/v1/restore", nil, nil, &last)
+	return object{"restored": !last.RestoredAt.IsZero(), "incarnation": last.Incarnation, "exact": last.Exact,
+		"from": last.From, "recovery_point": strconv.FormatInt(last.RecoveryPoint.Unix(), 10)}, err
+}
+
 func (d *driver) requeue(r *request) (any, error) {
 	var moved object
 	_, err := d.doJSON(http.MethodPost, mailboxPath(r)+"/dead/requeue", object{"seqs": []string{r.Seq}}, &moved)
@@ -418,6 +451,7 @@ func (d *driver) listStored(r *request, route string) (any, error) {
 			Seq, State string
 			Sender     string
 			ReplyTo    string `json:"reply_to"`
+			InboxKey   string `json:"inbox_key"`
 			Failures   int
 			Body       []byte
 			StoredAt   time.Time             `json:"stored_at"`
@@ -430,7 +464,7 @@ func (d *driver) listStored(r *request, route string) (any, error) {
 	for _, m := range list.Items {
 		all = append(all, object{"seq": m.Seq, "state": m.State, "failures": m.Failures, "body": m.Body,
 			"ttl": m.ExpiresAt.Sub(m.StoredAt).Milliseconds(), "last_error": m.LastError.Text,
-			"sender": m.Sender, "mailbox": r.Mailbox, "reply_to": m.ReplyTo})
+			"sender": m.Sender, "mailbox": r.Mailbox, "reply_to": m.ReplyTo, "inbox_key": m.InboxKey})
 	}
 	return all, err
 }

@@ -33,6 +33,8 @@ type Request struct {
 	Stream      bool              `json:"stream"`
 	Source      string            `json:"source"` // of a stream: once, sized, broken or used
 	Key         string            `json:"key"`
+	Step        string            `json:"step"`   // the name of a step of Ref or Origin
+	Origin      string            `json:"origin"` // the step origin of a message
 	OrderKey    string            `json:"order_key"`
 	Priority    string            `json:"priority"`
 	Delay       int64             `json:"delay"`
@@ -54,6 +56,7 @@ type Request struct {
 	Reason string   `json:"reason"`
 	States []string `json:"states"`
 	Seq    string   `json:"seq"`
+	ID     string   `json:"id"`
 
 	TimeLimit int64 `json:"time_limit"`
 }
