@@ -183,7 +183,7 @@ var remedies = map[wire.Code]string{
 	wire.CodeSessionLimit: "make this service reuse one client for many messages",
 	wire.CodeClockSkew:    "correct the clock of this client's host",
 	wire.CodeIDTooOld:     "check the clock of this client's host, and how long the client retries a send",
-	wire.CodeIDConflict:   "this service must use a new idempotency key for each new message",
+	wire.CodeIDConflict:   "the first message was stored; only a different message needs a new idempotency key",
 	wire.CodeNoKey:        "start the service that owns the mailbox, so that it publishes new keys",
 	wire.CodePlainRefused: "this client must encrypt its messages end to end",
 	wire.CodeUnsupported:  "this client is newer than the cluster: see sealmq upgrade status",
