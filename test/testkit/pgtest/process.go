@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"sync"
 	"syscall"
@@ -103,15 +104,22 @@ func startProcess(command *exec.Cmd, logFile string, stopSignal syscall.Signal) 
 	defer log.Close()
 	command.Stdout, command.Stderr = log, log
 	stopWithParent(command, stopSignal)
-	if err := command.Start(); err != nil {
+	p := &process{command: command, logFile: logFile, stopSignal: stopSignal, ended: make(chan struct{})}
+	started := make(chan error)
+	go p.run(started)
+	if err := <-started; err != nil {
 		return nil, err
 	}
-	p := &process{command: command, logFile: logFile, stopSignal: stopSignal, ended: make(chan struct{})}
-	go func() {
-		command.Wait()
-		close(p.ended)
-	}()
 	return p, nil
+}
+
+// run keeps its thread until the process ends, because the end of the thread that started a process also stops it.
+func (p *process) run(started chan<- error) {
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	started <- p.command.Start()
+	p.command.Wait()
+	close(p.ended)
 }
 
 // awaitAnswer waits until the process answers a query at this URL.
