@@ -11,22 +11,42 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
-	"github.com/sealmq/sealmq/client/clienttest"
+	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/tree"
+	"github.com/sealmq/sealmq/test/harness"
 	"github.com/sealmq/sealmq/test/testkit/pgtest"
 )
 
-const benchBodyBytes = 1024
-
-// A benchSite has three nodes with enforced names, and PostgreSQL with fsync. All run on this machine.
+// A benchSite has three nodes with four groups and enforced names, and PostgreSQL with fsync. All run on this machine.
 type benchSite struct {
 	*tables
 	sender, receiver *client.Client
+	bodyBytes        int
 }
 
-func newBenchSite(b *testing.B) *benchSite {
-	cluster := clienttest.StartWith(b, clienttest.Options{Nodes: 3, EnforceNames: true})
-	server := pgtest.Start(b, "fsync=on", "shared_buffers=256MB")
-	return &benchSite{newTables(b, server), cluster.Client("shop"), cluster.Client("billing")}
+func newBenchSite(b *testing.B, bodyBytes int) *benchSite {
+	check := func(err error) {
+		if err != nil {
+			b.Fatal(err)
+		}
+	}
+	cluster, err := local.Provision(local.Options{Dir: b.TempDir(), Nodes: 3, Groups: 4, EnforceNames: true})
+	check(err)
+	cluster.Logger = func(string) *slog.Logger { return slog.New(slog.DiscardHandler) }
+	harness.Start(b, cluster)
+	node, path := cluster.Nodes[0].Options, tree.ContextFile(cluster.Dir)
+	check(harness.NewContext(node.Cluster, node.Members, "admin").Save(path))
+	connect := func(name string, role pki.Role) *client.Client {
+		check(harness.CreateIdentity(cluster.Dir, name, role, 0))
+		return harness.Connect(b, client.FromContext(path).As(name))
+	}
+	operator := connect("admin", pki.Human)
+	s := &benchSite{sender: connect("shop", pki.Service), receiver: connect("billing", pki.Service)}
+	check(harness.Grant(b.Context(), operator, cluster.Dir, "shop", "send", ">"))
+	check(harness.Grant(b.Context(), operator, cluster.Dir, "billing", "manage", ">"))
+	s.tables, s.bodyBytes = newTables(b, pgtest.Start(b, "fsync=on", "shared_buffers=512MB")), bodyBytes
+	return s
 }
 
 func (s *benchSite) createMailbox(name string) string {
@@ -40,7 +60,7 @@ func (s *benchSite) createMailbox(name string) string {
 func (s *benchSite) timeSender(mailbox string, n int) time.Duration {
 	ctx, stop := context.WithTimeout(s.tb.Context(), 10*time.Minute)
 	defer stop()
-	sender, body, began := s.sender.Sender(mailbox), make([]byte, benchBodyBytes), time.Now()
+	sender, body, began := s.sender.Sender(mailbox), make([]byte, s.bodyBytes), time.Now()
 	for range n {
 		sender.Send(ctx, body)
 	}
@@ -53,7 +73,7 @@ func (s *benchSite) timeSender(mailbox string, n int) time.Duration {
 func (s *benchSite) fillOutbox(mailbox string, n int) {
 	s.exec(`TRUNCATE {schema}.outbox, {schema}.outbox_sent`)
 	s.exec(`INSERT INTO {schema}.outbox (destination, body) SELECT $1, $2 FROM generate_series(1, $3::int)`,
-		mailbox, make([]byte, benchBodyBytes), n)
+		mailbox, make([]byte, s.bodyBytes), n)
 	s.exec(`CHECKPOINT`)
 }
 
@@ -76,8 +96,13 @@ func (s *benchSite) timeRelay(mailbox string, meanwhile func()) time.Duration {
 
 // BenchmarkDrain compares the relay with a plain Sender, in five alternating rounds.
 func BenchmarkDrain(b *testing.B) {
-	const rows = 100_000
-	s := newBenchSite(b)
+	for _, size := range []int{256, 1024} {
+		b.Run(fmt.Sprint(size), func(b *testing.B) { compareDrain(b, newBenchSite(b, size)) })
+	}
+}
+
+func compareDrain(b *testing.B, s *benchSite) {
+	const rows = 50_000
 	for b.Loop() {
 		var ratios, rates []float64
 		for round := range 5 {
@@ -100,7 +125,7 @@ func BenchmarkDrain(b *testing.B) {
 // BenchmarkLatency measures the time from before an INSERT until a handler has its message, at 100 rows a second.
 func BenchmarkLatency(b *testing.B) {
 	const rows = 2000
-	s := newBenchSite(b)
+	s := newBenchSite(b, 1024)
 	mailbox, began, arrivals := s.createMailbox("box"), time.Now(), make(chan time.Duration, rows)
 	startRelay(b, s.Database, s.sender, slog.New(slog.DiscardHandler))
 	go s.receiver.Work(b.Context(), mailbox, func(_ context.Context, m *client.Message) error {
@@ -108,7 +133,7 @@ func BenchmarkLatency(b *testing.B) {
 		return nil
 	})
 	for b.Loop() {
-		body, ticks := make([]byte, benchBodyBytes), time.Tick(10*time.Millisecond)
+		body, ticks := make([]byte, s.bodyBytes), time.Tick(10*time.Millisecond)
 		for range rows {
 			<-ticks
 			binary.BigEndian.PutUint64(body, uint64(time.Since(began)))
@@ -128,7 +153,7 @@ func BenchmarkLatency(b *testing.B) {
 func BenchmarkMemory(b *testing.B) {
 	for _, rows := range []int{50_000, 500_000} {
 		b.Run(fmt.Sprint(rows), func(b *testing.B) {
-			s := newBenchSite(b)
+			s := newBenchSite(b, 1024)
 			mailbox := s.createMailbox("box")
 			s.timeSender(s.createMailbox("warm"), 100_000) // That fills the nodes' caches.
 			measureHeap := func() float64 {
