@@ -16,6 +16,9 @@ func (d *Database) command(ctx context.Context, change func(transaction, *state)
 		if err != nil {
 			return err
 		}
+		if err := tx.closeAttempts(""); err != nil {
+			return err
+		}
 		if err := change(tx, &s); err != nil {
 			return err
 		}

@@ -16,7 +16,8 @@
 //   - Every transaction of a term checks that the term is the present one, and one that writes keeps it from ending.
 //   - A lane reads only rows that its last poll could see, in the order of their numbers. It sends a batch through one
 //     sender, which stops a key at its first failure. Whatever relays have sent is therefore a prefix of each key.
-//   - A row has its mailbox's ID and owner before it is sent, and each send is bound to these and to the incarnation.
+//   - A row's mailbox ID and owner are recorded before it is sent (attempt.go). Each send is bound to these and to the
+//     incarnation.
 //   - No transaction is open during a request to the cluster. Nothing depends on a session, so a pooler can be used.
 //   - Bodies, headers, ordering keys and the database's address never reach the log.
 package outbox

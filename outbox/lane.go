@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -64,6 +65,8 @@ type lane struct {
 	binding *client.Binding
 	boundAt time.Time // zero until the binding is first used
 	strict  bool
+	closing sync.WaitGroup // the last attempt, if all its rows are stored
+	closed  int64          // the highest number in that attempt
 
 	// Of a topic:
 	missing map[string][]byte // see loadMissingSubscribers
@@ -101,6 +104,9 @@ func (l *lane) takeNews() bool {
 
 // relayBatch reads the next rows, and makes what progress it can with them.
 func (l *lane) relayBatch() error {
+	if l.rest.from <= l.closed { // A late commit has taken the lane back to rows that are leaving.
+		l.closing.Wait()
+	}
 	if err := l.memory.Acquire(l.stopping, maxBatchBytes); err != nil {
 		return err
 	}
@@ -165,21 +171,9 @@ func (l *lane) advancePast(r *row) {
 	l.rest.from, l.pause, l.limit = r.id+1, 0, min(4*l.limit, maxBatchRows)
 }
 
-// moveToSent moves rows to outbox_sent. A repair chooses rows by sent_at, so that is the later of both clocks.
-func (l *lane) moveToSent(tx transaction, rows []*row, expired bool) error {
-	if len(rows) == 0 {
-		return nil
-	}
-	_, err := tx.exec(`
-		WITH moved AS (DELETE FROM {schema}.outbox WHERE `+chosenRowsSQL+` RETURNING *)
-		INSERT INTO {schema}.outbox_sent (sent_at, expired, `+keptColumns+`)
-		SELECT greatest($4, now()), $5, `+keptColumns+` FROM moved`,
-		chooseRows(l.destination, rows, l.client.ClusterTime(), expired)...)
-	return err
-}
-
 func (l *lane) setAsideExpired(rows []*row) error {
-	if err := l.write(func(tx transaction) error { return l.moveToSent(tx, rows, true) }); err != nil {
+	err := l.write(func(tx transaction) error { return tx.moveToSent(l.destination, rows, l.client.ClusterTime(), nil) })
+	if err != nil {
 		return err
 	}
 	l.metrics.expired.Add(float64(len(rows)))

@@ -38,13 +38,32 @@ func (l *lane) sendToMailbox(rows []*row) error {
 		rows = rows[:i]
 	}
 	rows, err := l.checkOwners(rows)
-	if err == nil {
-		err = l.recordBinding(rows)
-	}
 	if err != nil {
 		return err
 	}
-	return l.recordResults(rows, l.sendRows(rows))
+	a := &attempt{destination: l.destination, binding: l.binding, rows: rows}
+	if err := l.write(a.open); err != nil {
+		return err
+	}
+	results := l.sendRows(rows)
+	l.closing.Wait()
+	if slices.ContainsFunc(results, func(r result) bool { return r.err != nil }) {
+		return l.handleFailures(a, results)
+	}
+	// The next batch need not wait for the database. If this fails, the next term sends the rows again.
+	l.advancePast(rows[len(rows)-1])
+	l.closed = rows[len(rows)-1].id
+	for _, r := range rows {
+		r.body, r.headers = nil, nil
+	}
+	l.closing.Add(1)
+	l.sending.Go(func() {
+		defer l.closing.Done()
+		if err := l.recordResults(a, results); err != nil {
+			l.end(err)
+		}
+	})
+	return nil
 }
 
 func (l *lane) fitsBinding(r *row) bool {
@@ -121,23 +140,6 @@ func (l *lane) checkOwners(rows []*row) ([]*row, error) {
 	return rows, nil
 }
 
-// recordBinding stores the mailbox's ID and its owner in the rows that lack them, before they are sent.
-func (l *lane) recordBinding(rows []*row) error {
-	b := l.binding
-	rows = slices.DeleteFunc(slices.Clone(rows), func(r *row) bool {
-		return r.mailboxID != nil && r.owner.Key == b.Owner.Key
-	})
-	if len(rows) == 0 {
-		return nil
-	}
-	return l.write(func(tx transaction) error {
-		_, err := tx.exec(`UPDATE {schema}.outbox SET mailbox_id = $4, owner = $5, owner_key = $6, owner_since = $7
-			WHERE `+chosenRowsSQL,
-			chooseRows(l.destination, rows, b.MailboxID[:], b.Owner.Name, b.Owner.Key[:], b.Owner.Since)...)
-		return err
-	})
-}
-
 // A result is the outcome of a row's send.
 type result struct {
 	duplicate bool
@@ -190,8 +192,9 @@ func stallsLane(err error) bool {
 	return err != nil && !holdsRow(err) && !errors.Is(err, client.CodePredecessorFailed)
 }
 
-// recordResults moves the stored rows to outbox_sent, holds the hopeless ones, and goes on from the first that is left.
-func (l *lane) recordResults(rows []*row, results []result) error {
+// recordResults moves the stored rows to outbox_sent, and holds the hopeless ones.
+func (l *lane) recordResults(a *attempt, results []result) error {
+	rows := a.rows
 	var stored []*row
 	var duplicates int
 	for i, result := range results {
@@ -214,7 +217,7 @@ func (l *lane) recordResults(rows []*row, results []result) error {
 			code, _ := describeProblem(result.err)
 			held[code]++
 		}
-		return l.moveToSent(tx, stored, false)
+		return a.close(tx, stored, l.client)
 	})
 	if err != nil {
 		return err
@@ -224,6 +227,15 @@ func (l *lane) recordResults(rows []*row, results []result) error {
 	for code, n := range held {
 		l.reportHeld(n, code)
 	}
+	return nil
+}
+
+// handleFailures records the results of an attempt, and goes on from the first row that is left.
+func (l *lane) handleFailures(a *attempt, results []result) error {
+	if err := l.recordResults(a, results); err != nil {
+		return err
+	}
+	rows := a.rows
 	left := slices.IndexFunc(results, func(r result) bool { return r.err != nil && !holdsRow(r.err) })
 	if left < 0 {
 		l.advancePast(rows[len(results)-1])
@@ -231,7 +243,7 @@ func (l *lane) recordResults(rows []*row, results []result) error {
 	}
 	l.rest.from = rows[left].id
 	i := slices.IndexFunc(results, func(r result) bool { return stallsLane(r.err) })
-	if i < 0 && len(held) > 0 {
+	if i < 0 && slices.ContainsFunc(results, func(r result) bool { return holdsRow(r.err) }) {
 		return nil
 	}
 	return &stall{rows[left], results[max(i, left)].err}

@@ -54,7 +54,10 @@ func (t *term) keepPolling() error {
 // server, which no snapshot would show yet.
 func (t *term) adoptRows() error {
 	return t.db.transact(t.stopping, func(tx transaction) error {
-		if err := cmp.Or(t.lockTerm(tx), tx.allowLongScans()); err != nil {
+		if err := t.lockTerm(tx); err != nil {
+			return err
+		}
+		if err := cmp.Or(tx.closeAttempts(""), tx.allowLongScans()); err != nil {
 			return err
 		}
 		_, err := tx.exec(`UPDATE {schema}.outbox SET xid = pg_current_xact_id()

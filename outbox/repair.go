@@ -74,8 +74,8 @@ func (t transaction) moveSentBack(since time.Time, destination string) (rows int
 			DELETE FROM {schema}.outbox_sent
 			WHERE sent_at >= $1 AND NOT expired AND ($2 = '' OR $2 IN (destination, topic)) RETURNING *
 		)
-		INSERT INTO {schema}.outbox (`+keptColumns+`) OVERRIDING SYSTEM VALUE SELECT `+keptColumns+` FROM moved`,
-		since, destination)
+		INSERT INTO {schema}.outbox (`+keptColumns+`, `+bindingColumns+`)
+		OVERRIDING SYSTEM VALUE SELECT `+keptColumns+`, `+bindingColumns+` FROM moved`, since, destination)
 }
 
 func earlier(a, b time.Time) time.Time {

@@ -196,6 +196,24 @@ func TestRepeatsWaitWhileARestoreShowsAnEarlierKey(t *testing.T) {
 	s.expect("box", "a1 a2")
 }
 
+func TestOwnerIsOnRecordIfTheRelayDiesDuringASend(t *testing.T) {
+	s, ctx := newSite(t, "box"), t.Context()
+	s.insert("box", "a1 a2")
+	dying := NewRelay(s.Database, s.connectSender(), Config{Lease: time.Minute})
+	term := Try(dying.beginTerm(ctx)).In(t)
+	term.ctx = ctx
+	former := Try(dying.client.Bind(ctx, "box")).In(t)
+	former.Owner.Key[0]++
+	Check(t, term.write((&attempt{destination: "box", binding: former, rows: []*row{{id: 2}}}).open))
+	dying.releaseLease(ctx)
+	s.startRelay()
+	s.awaitBacklog("box 1 waiting 0 held other_owner")
+	s.expect("box", "a1")
+	if left := s.count("{schema}.outbox_attempts"); left > 0 {
+		t.Errorf("%d attempts are left", left)
+	}
+}
+
 // A node can claim a restore, and show a mailbox under any key.
 func TestRepeatsGoToNoStranger(t *testing.T) {
 	s, ctx := newSite(t, "box"), t.Context()

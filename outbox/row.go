@@ -100,9 +100,32 @@ func durationOf(seconds float64) time.Duration {
 const chosenRowsSQL = `destination = $1 AND id = ANY ($2) AND token = ANY ($3)`
 
 func chooseRows(destination string, rows []*row, more ...any) []any {
-	ids, tokens := make([]int64, len(rows)), make([][16]byte, len(rows))
+	ids, tokens := listKeys(rows)
+	return append([]any{destination, ids, tokens}, more...)
+}
+
+func listKeys(rows []*row) (ids []int64, tokens [][16]byte) {
+	ids, tokens = make([]int64, len(rows)), make([][16]byte, len(rows))
 	for i, r := range rows {
 		ids[i], tokens[i] = r.id, r.token
 	}
-	return append([]any{destination, ids, tokens}, more...)
+	return ids, tokens
+}
+
+// moveToSent moves rows to outbox_sent, with the values of bindingColumns. Rows without those have expired. A repair
+// chooses rows by sent_at, so that is the later of the cluster's time and the database's.
+func (t transaction) moveToSent(destination string, rows []*row, clusterTime time.Time, binding []any) error {
+	if len(rows) == 0 {
+		return nil
+	}
+	expired := binding == nil
+	if expired {
+		binding = make([]any, 4)
+	}
+	_, err := t.exec(`
+		WITH moved AS (DELETE FROM {schema}.outbox WHERE `+chosenRowsSQL+` RETURNING *)
+		INSERT INTO {schema}.outbox_sent (`+keptColumns+`, sent_at, expired, `+bindingColumns+`)
+		SELECT `+keptColumns+`, greatest($4, now()), $5, $6, $7, $8, $9 FROM moved`,
+		append(chooseRows(destination, rows, clusterTime, expired), binding...)...)
+	return err
 }

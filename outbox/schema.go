@@ -26,8 +26,10 @@ const (
 	// applicationColumns are the columns that an application may set.
 	applicationColumns = "destination, " + contentColumns
 	contentColumns     = "body, content_type, headers, order_key, delay, ttl, priority, traceparent, tracestate"
-	// keptColumns are the columns that a row keeps when it moves between outbox and outbox_sent.
-	keptColumns = applicationColumns + ", id, token, created_at, topic, mailbox_id, owner, owner_key, owner_since"
+	// bindingColumns say to whom a row was sent.
+	bindingColumns = "mailbox_id, owner, owner_key, owner_since"
+	// A row has keptColumns and bindingColumns in both outbox and outbox_sent.
+	keptColumns = applicationColumns + ", id, token, created_at, topic"
 )
 
 // Roles names the existing database roles that get access to the tables. An empty name gets no grant.
@@ -55,7 +57,7 @@ func (r Roles) formatGrants(schema string) (string, error) {
 			"SELECT, INSERT, DELETE ON {schema}.inbox",
 		}},
 		{"--relay-role", r.Relay, []string{
-			"SELECT, INSERT, UPDATE, DELETE ON {schema}.outbox, {schema}.outbox_sent",
+			"SELECT, INSERT, UPDATE, DELETE ON {schema}.outbox, {schema}.outbox_sent, {schema}.outbox_attempts",
 			"SELECT, UPDATE ON {schema}.outbox_state",
 		}},
 	} {

@@ -115,6 +115,16 @@ CREATE TABLE {schema}.outbox_sent (
 );
 CREATE INDEX outbox_expired ON {schema}.outbox_sent (sent_at) WHERE expired;
 
+CREATE TABLE {schema}.outbox_attempts (
+    attempt uuid PRIMARY KEY DEFAULT gen_random_uuid(),
+    destination text COLLATE "C" NOT NULL,
+    ids bigint[] NOT NULL,
+    mailbox_id bytea NOT NULL,
+    owner text NOT NULL,
+    owner_key bytea NOT NULL,
+    owner_since timestamptz NOT NULL
+);
+
 CREATE TABLE {schema}.outbox_state (
     only_row boolean PRIMARY KEY DEFAULT true CHECK (only_row),
     version integer NOT NULL,
