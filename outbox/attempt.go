@@ -2,10 +2,10 @@ package outbox
 
 import "github.com/sealmq/sealmq/client"
 
-// An attempt is the sending of a batch to one mailbox and owner. Those must be on record before a row leaves, or a crash
-// could let its repeat go to somebody else. Updating each row would cost the database more than all its other work, so
-// one row of outbox_attempts stands for the batch. The sent rows get the binding when they move, and all others when
-// the attempt is closed.
+// An attempt is the sending of a batch to one mailbox and owner. Those must be on record before a row leaves, or a
+// crash could let its repeat go to somebody else. Updating each row would double the database's work, so one row of
+// outbox_attempts stands for the batch. The sent rows get the binding when they move, and all others when the attempt
+// is closed.
 type attempt struct {
 	id          [16]byte
 	destination string
@@ -22,8 +22,8 @@ func (a *attempt) listBindingValues() []any {
 func (a *attempt) open(tx transaction) error {
 	ids, _ := listKeys(a.rows)
 	return tx.queryRow(`INSERT INTO {schema}.outbox_attempts (destination, ids, `+bindingColumns+`)
-		VALUES ($1, $2, $3, $4, $5, $6) RETURNING attempt`, append([]any{a.destination, ids}, a.listBindingValues()...)...).
-		Scan(&a.id)
+		VALUES ($1, $2, $3, $4, $5, $6) RETURNING attempt`,
+		append([]any{a.destination, ids}, a.listBindingValues()...)...).Scan(&a.id)
 }
 
 // close moves the stored rows of the attempt to outbox_sent, and gives the others its binding.

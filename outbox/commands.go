@@ -12,7 +12,11 @@ func (d *Database) command(ctx context.Context, change func(transaction, *state)
 		if err := tx.allowLongScans(); err != nil {
 			return err
 		}
-		s, err := tx.readState("FOR UPDATE")
+		// The lanes' shared locks would keep overtaking a lock of the row.
+		if _, err := tx.exec(`LOCK TABLE {schema}.outbox_state IN EXCLUSIVE MODE`); err != nil {
+			return err
+		}
+		s, err := tx.readState("")
 		if err != nil {
 			return err
 		}
@@ -36,23 +40,30 @@ type Selection struct {
 // selectionSQL selects the rows of a [Selection], whose fields are the first two arguments.
 const selectionSQL = `($1 = '' OR $1 IN (destination, topic)) AND ($2::bigint = 0 OR id = $2)`
 
-// orphanedSQL selects the rows for a mailbox that a lane has found missing or replaced. That includes those which are not
-// held themselves, because they came behind a held row.
+// orphanedSQL selects the rows for a mailbox that a lane has found missing or replaced. That includes those which
+// are not held themselves, because they came behind a held row.
 const orphanedSQL = `(mailbox_id IS NOT NULL AND (destination, mailbox_id) IN (
 	SELECT DISTINCT destination, mailbox_id FROM {schema}.outbox
 	WHERE held AND problem IN ('` + problemMissing + `', '` + problemReplaced + `')))`
 
-// Retry releases held rows, and lets them go to the present mailbox of their name. With acceptOwner, all selected rows
-// may also go to an owner that is not the heir of their first one. It returns the number of rows that it has changed.
-func (d *Database) Retry(ctx context.Context, rows Selection, acceptOwner bool) (changed int64, err error) {
+// Consent says what a retry may do beyond releasing rows.
+type Consent struct {
+	// Mailbox releases the rows of a missing or replaced mailbox too, for the one that has its name.
+	Mailbox bool
+	// Owner lets all selected rows go to an owner that is not the heir of their first one.
+	Owner bool
+}
+
+// Retry releases held rows, and returns the number of rows that it has changed.
+func (d *Database) Retry(ctx context.Context, rows Selection, may Consent) (changed int64, err error) {
 	err = d.command(ctx, func(tx transaction, _ *state) (err error) {
 		changed, err = tx.exec(`
 			UPDATE {schema}.outbox SET held = false, problem = NULL, problem_detail = NULL,
 				mailbox_id = CASE WHEN `+orphanedSQL+` THEN NULL ELSE mailbox_id END,
 				owner = CASE WHEN NOT $3 THEN owner END, owner_key = CASE WHEN NOT $3 THEN owner_key END,
 				owner_since = CASE WHEN NOT $3 THEN owner_since END
-			WHERE `+selectionSQL+` AND (held OR `+orphanedSQL+` OR $3 AND owner IS NOT NULL)`,
-			rows.Destination, rows.ID, acceptOwner)
+			WHERE `+selectionSQL+` AND CASE WHEN `+orphanedSQL+` THEN $4 ELSE held OR $3 AND owner IS NOT NULL END`,
+			rows.Destination, rows.ID, may.Owner, may.Mailbox)
 		return err
 	})
 	return changed, err

@@ -19,18 +19,21 @@ import (
 const (
 	maxConnections = 8
 	connectTimeout = 10 * time.Second
+	// transactionTimeout ends a transaction whose connection has gone silent.
+	transactionTimeout = 30 * time.Second
 )
 
-// planSettings are in effect in every transaction. The size of a queue changes faster than its statistics, so they leave
-// the planner only the indexes. The relay has its own timeouts, but loses its locks if it freezes.
+// planSettings are in effect in every transaction. The size of a queue changes faster than its statistics, so they
+// leave the planner only the indexes. The relay has its own timeouts, but loses its locks if it freezes.
 const planSettings = `SELECT set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
 	set_config('jit', 'off', true), set_config('max_parallel_workers_per_gather', '0', true),
 	set_config('statement_timeout', '0', true), set_config('idle_in_transaction_session_timeout', '10s', true)`
 
 // Database is the database and the schema of an outbox.
 type Database struct {
-	pool   *pgxpool.Pool
-	schema string // quoted
+	pool    *pgxpool.Pool
+	schema  string        // quoted
+	timeout time.Duration // of a transaction
 }
 
 // Open prepares the connections to a database, and makes none yet. The PG variables of libpq complete the address.
@@ -67,7 +70,7 @@ func Open(address, schema string) (*Database, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Database{pool, quoted}, nil
+	return &Database{pool, quoted, transactionTimeout}, nil
 }
 
 // mayFallBackToPlaintext reports whether another machine would be tried both with and without TLS.
@@ -88,8 +91,9 @@ func (d *Database) Close() { d.pool.Close() }
 // A transaction runs statements in which {schema} stands for the schema.
 type transaction struct {
 	pgx.Tx
-	ctx    context.Context
-	schema string
+	ctx     context.Context
+	schema  string
+	timeout *time.Timer
 }
 
 func (t transaction) exec(sql string, args ...any) (rows int64, err error) {
@@ -101,16 +105,26 @@ func (t transaction) queryRow(sql string, args ...any) pgx.Row {
 	return t.QueryRow(t.ctx, qualify(sql, t.schema), args...)
 }
 
-// allowLongScans lets a transaction read whole tables without an index.
+// allowLongScans lifts the timeout of a transaction, and lets it read whole tables without an index.
 func (t transaction) allowLongScans() error {
 	_, err := t.exec(`SET LOCAL enable_seqscan = on`)
+	t.timeout.Stop()
 	return err
 }
 
 // transact runs work in a transaction, and commits it unless work fails.
-func (d *Database) transact(ctx context.Context, work func(transaction) error) error {
+func (d *Database) transact(parent context.Context, work func(transaction) error) error {
+	ctx, cancel := context.WithCancel(parent)
+	defer cancel()
+	timeout := time.AfterFunc(d.timeout, cancel)
+	defer timeout.Stop()
 	options := pgx.TxOptions{BeginQuery: "BEGIN ISOLATION LEVEL READ COMMITTED; " + planSettings}
-	err := pgx.BeginTxFunc(ctx, d.pool, options, func(tx pgx.Tx) error { return work(transaction{tx, ctx, d.schema}) })
+	err := pgx.BeginTxFunc(ctx, d.pool, options, func(tx pgx.Tx) error {
+		return work(transaction{tx, ctx, d.schema, timeout})
+	})
+	if err != nil && ctx.Err() != nil && parent.Err() == nil {
+		err = context.DeadlineExceeded
+	}
 	return d.explainError(err)
 }
 
@@ -126,6 +140,8 @@ func (r *snapshotRead) queue(sql string, args ...any) *pgx.QueuedQuery {
 
 // readSnapshot runs the queries that prepare has queued, in one round trip.
 func (d *Database) readSnapshot(ctx context.Context, prepare func(*snapshotRead)) error {
+	ctx, stop := context.WithTimeout(ctx, d.timeout)
+	defer stop()
 	r := &snapshotRead{schema: d.schema}
 	r.queue("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY")
 	r.queue(planSettings)
@@ -134,8 +150,8 @@ func (d *Database) readSnapshot(ctx context.Context, prepare func(*snapshotRead)
 	return d.explainError(d.pool.SendBatch(ctx, &r.batch).Close())
 }
 
-// explainError gives an error of the database its exit code and a hint. After a failover, it also closes the
-// connections to the former primary.
+// explainError gives an error of the database its exit code and a hint. After what may be a failover, it also
+// closes the connections to the former primary.
 func (d *Database) explainError(err error) error {
 	if err == nil || errors.Is(err, errTermEnded) || errors.Is(err, context.Canceled) ||
 		errors.As(err, new(*fail.Error)) {
@@ -149,6 +165,13 @@ func (d *Database) explainError(err error) error {
 		d.pool.Reset()
 		e.Exit, e.Code, e.Message = fail.ExitUnreachable, "read_only", "the database is read-only, as a replica is"
 		e.Hint, e.Again = "name the primary in the database's address, or list all its hosts there", true
+	case errors.Is(err, context.DeadlineExceeded):
+		d.pool.Reset()
+		e.Exit, e.Code, e.Message = fail.ExitUnreachable, "unreachable", "the database has not answered in time"
+		e.Hint, e.Again = "check the database's address and load, and whether a transaction has locked the outbox", true
+	case code == "23505" && server.ConstraintName == "outbox_pkey":
+		e.Exit, e.Code, e.Message = fail.ExitConflict, "exists", "kept rows have the numbers of newer ones"
+		e.Hint = "the sequence of outbox.id was set back. Move the rows from before that out of outbox_sent"
 	case code == "42P01" || code == "3F000":
 		e.Exit, e.Code = fail.ExitNotFound, "not_found"
 		e.Message = "the schema " + d.schema + " lacks a table of the outbox: " + server.Message

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/manage/fail"
 )
@@ -20,8 +21,6 @@ const (
 	minBatchRows, firstBatchRows, maxBatchRows = 8, 128, 2048
 	// batchBytesPerRow gives the limit of a batch's bodies. The last row may exceed that.
 	batchBytesPerRow = 1 << 10
-	// maxBatchBytes is the memory that a lane reserves before it knows the size of its batch.
-	maxBatchBytes = 6 << 20
 
 	// requestTimeout limits one attempt at the cluster.
 	requestTimeout     = 10 * time.Second
@@ -107,15 +106,16 @@ func (l *lane) relayBatch() error {
 	if l.rest.from <= l.closed { // A late commit has taken the lane back to rows that are leaving.
 		l.closing.Wait()
 	}
-	if err := l.memory.Acquire(l.stopping, maxBatchBytes); err != nil {
+	most := int64(l.limit*(batchBytesPerRow+envelope.MaxHeadersBytes+rowOverheadBytes) + envelope.MaxBodyBytes)
+	if err := l.memory.Acquire(l.stopping, most); err != nil {
 		return err
 	}
 	rows, err := l.readBatch()
 	var bytes int64
 	for _, r := range rows {
-		bytes = min(bytes+int64(len(r.body)+len(r.headers)+rowOverheadBytes), maxBatchBytes)
+		bytes = min(bytes+int64(len(r.body)+len(r.headers)+rowOverheadBytes), most)
 	}
-	l.memory.Release(maxBatchBytes - bytes)
+	l.memory.Release(most - bytes)
 	defer l.memory.Release(bytes)
 	switch {
 	case err != nil:
@@ -172,7 +172,8 @@ func (l *lane) advancePast(r *row) {
 }
 
 func (l *lane) setAsideExpired(rows []*row) error {
-	err := l.write(func(tx transaction) error { return tx.moveToSent(l.destination, rows, l.client.ClusterTime(), nil) })
+	now := l.client.ClusterTime()
+	err := l.write(func(tx transaction) error { return tx.moveToSent(l.destination, rows, now, nil) })
 	if err != nil {
 		return err
 	}
@@ -205,5 +206,8 @@ func (l *lane) waitOut(s *stall) error {
 		l.Log.Warn("a destination takes no rows; see sealmq outbox status", "code", code)
 	}
 	l.binding, l.limit, l.pause = nil, minBatchRows, min(max(2*l.pause, minPause), maxPause)
-	return beat.Sleep(l.stopping, l.pause)
+	if err := beat.Sleep(l.stopping, l.pause); err != nil {
+		return err
+	}
+	return l.retries.Wait(l.stopping)
 }

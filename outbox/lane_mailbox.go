@@ -67,7 +67,8 @@ func (l *lane) sendToMailbox(rows []*row) error {
 }
 
 func (l *lane) fitsBinding(r *row) bool {
-	return (!r.isCopy || l.binding.Subscriber) && (r.mailboxID == nil || bytes.Equal(r.mailboxID, l.binding.MailboxID[:]))
+	return (!r.isCopy || l.binding.Subscriber) &&
+		(r.mailboxID == nil || bytes.Equal(r.mailboxID, l.binding.MailboxID[:]))
 }
 
 // renewBinding looks the mailbox up for the lane's next row, and holds the rows that were meant for another mailbox.
@@ -242,6 +243,9 @@ func (l *lane) handleFailures(a *attempt, results []result) error {
 		return nil
 	}
 	l.rest.from = rows[left].id
+	if left > 0 { // A mailbox that keeps filling up is being read.
+		l.pause = min(l.pause, minPause/2)
+	}
 	i := slices.IndexFunc(results, func(r result) bool { return stallsLane(r.err) })
 	if i < 0 && slices.ContainsFunc(results, func(r result) bool { return holdsRow(r.err) }) {
 		return nil

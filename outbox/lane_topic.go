@@ -2,6 +2,7 @@ package outbox
 
 import (
 	"context"
+	"maps"
 	"slices"
 
 	"github.com/jackc/pgx/v5"
@@ -15,11 +16,12 @@ const (
 	maxCopyBytes = 16 << 20
 )
 
-// loadMissingSubscribers gives the lane of each topic the mailboxes for which copies wait, with their IDs. Each gets
-// further copies until a listing shows it. A subscriber that a restore has undone thus misses no later row.
+// loadMissingSubscribers gives the lane of each topic the mailboxes for which copies from before the last repair wait,
+// with their IDs. Each gets further copies until a listing shows it, or it has no copy left. A subscriber that a
+// restore has undone thus misses no later row.
 func (t *term) loadMissingSubscribers(tx transaction) error {
 	rows, _ := tx.Query(tx.ctx, qualify(`SELECT DISTINCT ON (topic, destination) topic, destination, mailbox_id
-		FROM {schema}.outbox WHERE topic IS NOT NULL`, tx.schema))
+		FROM {schema}.outbox WHERE topic IS NOT NULL AND created_at < $1`, tx.schema), t.repairedAt)
 	var topic, mailbox string
 	var id []byte
 	_, err := pgx.ForEachRow(rows, []any{&topic, &mailbox, &id}, func() error {
@@ -46,7 +48,10 @@ func (l *lane) copyToSubscribers(rows []*row) error {
 	} else if err := l.checkIncarnation(); err != nil {
 		return err
 	}
-	mailboxes, ids := l.addMissingSubscribers(listed)
+	mailboxes, ids, err := l.addMissingSubscribers(listed)
+	if err != nil {
+		return err
+	}
 	bytes := 0
 	for i, r := range rows {
 		if bytes += len(r.body) * len(mailboxes); i > 0 && (bytes > maxCopyBytes || i*len(mailboxes) >= maxCopies) {
@@ -55,6 +60,9 @@ func (l *lane) copyToSubscribers(rows []*row) error {
 		}
 	}
 	err = l.write(func(tx transaction) error {
+		if len(rows[0].body)*len(mailboxes) > maxCopyBytes {
+			tx.timeout.Stop()
+		}
 		_, err := tx.exec(`
 			WITH copied AS (DELETE FROM {schema}.outbox WHERE `+chosenRowsSQL+` RETURNING *)
 			INSERT INTO {schema}.outbox (destination, mailbox_id, topic, id, token, created_at, `+contentColumns+`)
@@ -72,13 +80,26 @@ func (l *lane) copyToSubscribers(rows []*row) error {
 }
 
 // addMissingSubscribers returns the names and IDs of the mailboxes that get copies.
-func (l *lane) addMissingSubscribers(listed []client.Subscriber) (mailboxes []string, ids [][]byte) {
+func (l *lane) addMissingSubscribers(listed []client.Subscriber) (mailboxes []string, ids [][]byte, err error) {
 	for _, s := range listed {
 		delete(l.missing, s.Mailbox)
 		mailboxes, ids = append(mailboxes, s.Mailbox), append(ids, s.ID[:])
 	}
-	for mailbox, id := range l.missing {
-		mailboxes, ids = append(mailboxes, mailbox), append(ids, id)
+	if len(l.missing) == 0 {
+		return mailboxes, ids, nil
 	}
-	return mailboxes, ids
+	var left []string
+	err = l.read(func(r *snapshotRead) {
+		r.queue(`SELECT ARRAY (SELECT name FROM unnest($1::text[]) AS name WHERE (
+			SELECT true FROM {schema}.outbox WHERE destination = name AND topic = $2 LIMIT 1
+		))`, slices.Collect(maps.Keys(l.missing)), l.destination).
+			QueryRow(func(row pgx.Row) error { return row.Scan(&left) })
+	})
+	missing := map[string][]byte{}
+	for _, mailbox := range left {
+		missing[mailbox] = l.missing[mailbox]
+		mailboxes, ids = append(mailboxes, mailbox), append(ids, missing[mailbox])
+	}
+	l.missing = missing
+	return mailboxes, ids, err
 }

@@ -45,7 +45,7 @@ func newMetrics(db *Database) *metrics {
 
 var (
 	databaseUpDesc = prometheus.NewDesc("sealmq_outbox_database_up", "1 if the outbox could be read.", nil, nil)
-	waitingDesc    = prometheus.NewDesc("sealmq_outbox_waiting_rows", "Rows that wait, without the held ones.", nil, nil)
+	waitingDesc    = prometheus.NewDesc("sealmq_outbox_waiting_rows", "Unsent rows that are not held.", nil, nil)
 	heldDesc       = prometheus.NewDesc("sealmq_outbox_held_rows", "Rows that a person must retry or drop.", nil, nil)
 	oldestDesc     = prometheus.NewDesc("sealmq_outbox_oldest_row_seconds", "Age of the oldest unsent row.", nil, nil)
 	unacceptedDesc = prometheus.NewDesc("sealmq_outbox_unaccepted",

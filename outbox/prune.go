@@ -24,9 +24,30 @@ func (t *term) keepPruning() {
 			}
 		}
 		if pruned < pruneBatchRows {
+			if err := t.expireHeldRows(); err != nil {
+				t.end(err)
+			}
 			beat.Sleep(t.stopping, pruneEvery)
 		}
 	}
+}
+
+// expireHeldRows sets aside the held rows whose TTL has passed, which no lane reads. If there are any, the tables'
+// trigger ends the term, and the rows behind them go on.
+func (t *term) expireHeldRows() error {
+	var expired int64
+	err := t.write(func(tx transaction) (err error) {
+		expired, err = tx.exec(`
+			WITH moved AS (DELETE FROM {schema}.outbox WHERE held AND ` + ttlLeftSQL + ` <= 0 RETURNING *)
+			INSERT INTO {schema}.outbox_sent (` + keptColumns + `, sent_at, expired)
+			SELECT ` + keptColumns + `, now(), true FROM moved`)
+		return err
+	})
+	if err != nil || expired == 0 {
+		return err
+	}
+	t.metrics.expired.Add(float64(expired))
+	return errTermEnded
 }
 
 // pruneBatch deletes the oldest sent rows, and advances from. Both the cluster's clock and the database's must find a

@@ -25,12 +25,8 @@ const (
 	DefaultPoll  = 50 * time.Millisecond
 )
 
-const (
-	// statementTimeout ends a statement on a connection that hangs. A repair and the start of a term have no limit.
-	statementTimeout = time.Minute
-	// stopGrace is how long the batches that are under way have when the relay stops.
-	stopGrace = 5 * time.Second
-)
+// stopGrace is how long the batches that are under way have when the relay stops.
+const stopGrace = 5 * time.Second
 
 // Config has the settings of a [Relay].
 type Config struct {
@@ -79,12 +75,10 @@ func (r *Relay) Run(ctx context.Context) error {
 // awaitDatabase waits until the database answers, and checks the tables.
 func (r *Relay) awaitDatabase(ctx context.Context) error {
 	for ctx.Err() == nil {
-		attempt, stop := context.WithTimeout(ctx, statementTimeout)
-		err := r.db.transact(attempt, func(tx transaction) error {
+		err := r.db.transact(ctx, func(tx transaction) error {
 			_, err := tx.readState("")
 			return err
 		})
-		stop()
 		if ctx.Err() == nil && (err == nil || fail.Explain(err).Code != "unreachable") {
 			return err
 		}
@@ -155,7 +149,9 @@ func (r *Relay) beginTerm(ctx context.Context) (*term, error) {
 		s, err := tx.readState(`WHERE holder IS NULL OR holder = $1
 			OR lease_until NOT BETWEEN clock_timestamp() AND clock_timestamp() + $2 FOR UPDATE SKIP LOCKED`,
 			r.id, 2*MaxLease)
-		if err != nil {
+		if errors.Is(err, pgx.ErrNoRows) {
+			return checkStandby(tx, target)
+		} else if err != nil {
 			return err
 		}
 		before = s.history
@@ -173,7 +169,7 @@ func (r *Relay) beginTerm(ctx context.Context) (*term, error) {
 			Scan(&t.id, &t.leaseUntil, &t.serverStart)
 	})
 	switch {
-	case errors.Is(err, pgx.ErrNoRows):
+	case errors.Is(err, errStandby):
 		return nil, nil
 	case err != nil:
 		return nil, err
@@ -183,7 +179,23 @@ func (r *Relay) beginTerm(ctx context.Context) (*term, error) {
 	case !after.Repair.At.Equal(before.Repair.At):
 		r.reportRepair(after)
 	}
+	t.repairedAt = after.Repair.At
 	return t, nil
+}
+
+// errStandby means that another relay has the lease.
+var errStandby = &fail.Error{Code: "standby"}
+
+// checkStandby returns errStandby if a relay could take over. One that could not must not look ready, or a rolling
+// update with the wrong credentials would replace the relay that works.
+func checkStandby(tx transaction, target Target) error {
+	s, err := tx.readState("")
+	if err != nil {
+		return err
+	} else if !s.history.Target.leadsTo(target) {
+		return errOtherTarget
+	}
+	return errStandby
 }
 
 func (r *Relay) reportRepair(h history) {

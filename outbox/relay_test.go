@@ -38,7 +38,8 @@ func TestRestrictedRolesSendEveryColumnThroughAPooler(t *testing.T) {
 	app.exec(`INSERT INTO {schema}.outbox (destination, body, ttl) VALUES ('box', 'expired', '1m')`)
 	s.exec(`UPDATE {schema}.outbox SET created_at = created_at - interval '30m'`)
 	app.exec(`INSERT INTO {schema}.outbox (destination, body, content_type, headers, priority, traceparent, tracestate)
-		VALUES ('box', 'full', 'text/plain', '{"tenant": "ü"}', 'urgent', $1, 'a=b') RETURNING id`, traceparent)
+		VALUES ('box', 'full', 'text/plain', '{"tenant": "ü"}', 'urgent', $1, 'a=b')
+		RETURNING destination, id, token, created_at`, traceparent)
 	app.exec(`INSERT INTO {schema}.inbox (key) VALUES ('k') ON CONFLICT DO NOTHING`)
 	startRelay(t, openDatabase(t, pooled), s.connectSender(), slog.New(slog.DiscardHandler))
 	s.awaitBacklog("")
@@ -72,7 +73,9 @@ func TestRowsThatCommitLateAreSentInTheirOrder(t *testing.T) {
 	s.startRelay()
 	late := Try(s.pool.Begin(ctx)).In(t)
 	defer late.Rollback(ctx)
-	insertLate := func(word string) { Try(late.Exec(ctx, qualify(insertSQL, s.schema), "box", []byte(word), word)).In(t) }
+	insertLate := func(word string) {
+		Try(late.Exec(ctx, qualify(insertSQL, s.schema), "box", []byte(word), word)).In(t)
+	}
 	insertLate("a1")
 	s.insert("box", "b1")
 	insertLate("a2")
@@ -147,7 +150,7 @@ func TestHopelessRowHoldsItsKeyOrItsStrictMailbox(t *testing.T) {
 	s.awaitBacklog("box 2 waiting 1 held bad_request strict 4 waiting 1 held bad_request")
 
 	s.exec(`UPDATE {schema}.outbox SET delay = NULL WHERE destination = 'box'`)
-	if n := Try(s.Retry(ctx, Selection{Destination: "box"}, false)).In(t); n != 1 {
+	if n := Try(s.Retry(ctx, Selection{Destination: "box"}, Consent{})).In(t); n != 1 {
 		t.Errorf("%d rows are retried", n)
 	}
 	s.insert("box", "a5")
@@ -202,7 +205,7 @@ func TestDeposedRelayChangesNothing(t *testing.T) {
 	}
 	s.exec(`UPDATE {schema}.outbox_state SET lease_until = now()`)
 	s.expect("box", "a1")
-	l := &lane{term: term, destination: "box", rest: span{1, 2, firstSnapshot}}
+	l := &lane{term: term, destination: "box", rest: span{1, 2, "1:1:"}}
 	_, read := l.readBatch()
 	for _, err := range []error{read, l.setAsideExpired(nil)} {
 		if !errors.Is(err, errTermEnded) {
@@ -274,4 +277,48 @@ func TestRelayWithoutAClusterIsNotReadyAndYieldsTheLease(t *testing.T) {
 	}
 	Check(t, s.Start("n1"))
 	s.expect("box", "a2")
+}
+
+func TestKeyKeepsItsOrderWhenItsHeldRowGoesWithoutACommand(t *testing.T) {
+	for name, change := range map[string]string{
+		"deleted":  `DELETE FROM {schema}.outbox WHERE held`,
+		"rekeyed":  `UPDATE {schema}.outbox SET order_key = 'z' WHERE held`,
+		"rerouted": `UPDATE {schema}.outbox SET destination = 'other' WHERE held`,
+		"expired":  `UPDATE {schema}.outbox SET created_at = now() - interval '41 days' WHERE held`,
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newSite(t, "box")
+			s.insert("box", "a1 a2 b1")
+			s.exec(`UPDATE {schema}.outbox SET delay = '30 days', ttl = '40 days' WHERE body = 'a1'`)
+			s.startRelay()
+			s.expect("box", "b1")
+			s.awaitBacklog("box 1 waiting 1 held bad_request")
+			s.exec(change)
+			s.insert("box", "a3")
+			if name == "expired" { // A relay looks at its start, and then each minute.
+				s.relay.stop()
+				s.startRelay()
+			}
+			s.expect("box", "a2 a3")
+		})
+	}
+}
+
+// A connection that is open but silent must not keep a relay, or its readiness, for ever.
+func TestRelayGivesUpASilentConnection(t *testing.T) {
+	s, ctx := newSite(t, "box"), t.Context()
+	db := openDatabase(t, s.url)
+	db.timeout = time.Second
+	relay := startRelay(t, db, s.connectSender(), slog.New(slog.DiscardHandler))
+	Eventually(t, "readiness", func() bool { return relay.trouble.Load() == nil })
+	silence := Try(s.pool.Begin(ctx)).In(t)
+	defer silence.Rollback(ctx)
+	Try(silence.Exec(ctx, qualify(`LOCK TABLE {schema}.outbox_state`, s.schema))).In(t)
+	Eventually(t, "the timeout", func() bool { return relay.trouble.Load() != nil })
+	if term, err := relay.beginTerm(ctx); term != nil || !errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("a term begins with %v", err)
+	}
+	Check(t, silence.Rollback(ctx))
+	s.insert("box", "a1")
+	s.expect("box", "a1")
 }

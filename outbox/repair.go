@@ -18,7 +18,7 @@ func (t transaction) followTarget(s *state, target Target, restore client.Restor
 	case known == Target{}, known == target:
 		h.Target, h.Offered = target, Target{}
 		return true, nil
-	case known.Cluster != target.Cluster, known.Service != target.Service, known.Incarnation > target.Incarnation:
+	case !known.leadsTo(target):
 		h.Offered = target
 		return false, nil
 	}

@@ -71,10 +71,10 @@ func TestRepairBeginsWhereTheBackupMayEnd(t *testing.T) {
 		restore client.Restore
 		want    time.Time
 	}{
-		"a served incarnation":       {client.Restore{From: 1, RecoveryPoint: left.Add(-time.Hour)}, left.Add(-time.Hour)},
-		"that lived on without rows": {client.Restore{From: 1, RecoveryPoint: left.Add(time.Hour)}, left},
-		"another incarnation":        {restore: client.Restore{From: 2, RecoveryPoint: left}},
-		"an unknown point":           {restore: client.Restore{From: 1}},
+		"a served incarnation": {client.Restore{From: 1, RecoveryPoint: left.Add(-time.Hour)}, left.Add(-time.Hour)},
+		"that lived on":        {client.Restore{From: 1, RecoveryPoint: left.Add(time.Hour)}, left},
+		"another incarnation":  {restore: client.Restore{From: 2, RecoveryPoint: left}},
+		"an unknown point":     {restore: client.Restore{From: 1}},
 	} {
 		if !c.want.IsZero() {
 			c.want = c.want.Add(-RepairMargin)
@@ -140,6 +140,11 @@ func TestAnotherClusterWaitsForAPerson(t *testing.T) {
 			t.Errorf("after %+v, the relay begins with %v", other, err)
 		}
 	}
+	s.exec(`UPDATE {schema}.outbox_state SET holder = gen_random_uuid(), lease_until = now() + interval '1m'`)
+	if _, err := s.relay.beginTerm(ctx); !errors.Is(err, errOtherTarget) {
+		t.Errorf("a standby for another service gets %v", err)
+	}
+	s.exec(`UPDATE {schema}.outbox_state SET holder = NULL`)
 	s.insert("box", "a2")
 	target, repeated, err := s.AcceptTarget(ctx, time.Time{})
 	if err != nil || target != known || repeated != 1 || s.status().Offered != (Target{}) {
@@ -167,10 +172,13 @@ func TestRowsForAMailboxThatARestoreHasUndoneAreHeld(t *testing.T) {
 	s.expect("erased", "b1")
 	s.awaitBacklog("erased 1 waiting 1 held mailbox_replaced t.young 1 waiting 1 held mailbox_missing")
 
+	if n := Try(s.Retry(ctx, Selection{}, Consent{})).In(t); n > 0 {
+		t.Errorf("%d rows that may have been erased are released unasked", n)
+	}
 	s.Create("t.young")
 	s.insert("t.>", "a3")
 	s.expect("t.old", "a3")
-	Try(s.Retry(ctx, Selection{Destination: "t.young"}, false)).In(t)
+	Try(s.Retry(ctx, Selection{Destination: "t.young"}, Consent{Mailbox: true})).In(t)
 	s.expect("t.young", "a1 a2 a3")
 	Try(s.Drop(ctx, Selection{Destination: "erased"}, true)).In(t)
 	s.expect("erased", "a2")
@@ -229,9 +237,39 @@ func TestRepeatsGoToNoStranger(t *testing.T) {
 	Try(s.Resend(ctx, time.Now().Add(-time.Hour), "")).In(t)
 	s.startRelay()
 	s.awaitBacklog("box 0 waiting 1 held mailbox_replaced")
-	Try(s.Retry(ctx, Selection{}, false)).In(t)
+	Try(s.Retry(ctx, Selection{}, Consent{Mailbox: true})).In(t)
 	s.awaitBacklog("box 1 waiting 0 held other_owner")
 	s.expect("box", "")
-	Try(s.Retry(ctx, Selection{Destination: "box"}, true)).In(t)
+	Try(s.Retry(ctx, Selection{Destination: "box"}, Consent{Owner: true})).In(t)
 	s.expect("box", "a1")
+}
+
+func TestSubscriberThatLeavesAfterARepairGetsNoCopies(t *testing.T) {
+	s := newSite(t, "t.stays", "t.leaves")
+	s.startRelay()
+	backup := s.backUp()
+	s.insert("t.>", "a1")
+	s.awaitBacklog("")
+	s.restore(backup)
+	s.startRelay()
+	s.expect("t.leaves", "a1")
+	s.awaitBacklog("")
+	Check(t, s.Owner.DeleteMailbox(t.Context(), "t.leaves"))
+	s.insert("t.>", "a2")
+	s.expect("t.stays", "a1 a2")
+	s.awaitBacklog("")
+}
+
+func TestNumbersStayBehindTheKeptRowsAfterATruncate(t *testing.T) {
+	s := newSite(t, "box")
+	s.startRelay()
+	backup := s.backUp()
+	s.insert("box", "a1 a2")
+	s.awaitBacklog("")
+	s.exec(`TRUNCATE {schema}.outbox RESTART IDENTITY`)
+	Eventually(t, "the sequence", func() bool { return s.count("{schema}.outbox_id_seq WHERE last_value = 2") == 1 })
+	s.restore(backup)
+	s.insert("box", "a3")
+	s.startRelay()
+	s.expect("box", "a1 a2 a3")
 }

@@ -32,9 +32,10 @@ const rowOverheadBytes = 512
 // INSERT.
 const rowColumns = `id, token, body, headers::text, coalesce(content_type, ''), coalesce(order_key, ''),
 	coalesce(priority, ''), coalesce(traceparent, ''), coalesce(tracestate, ''),
-	date_part('epoch', delay) - date_part('epoch', now() - created_at),
-	date_part('epoch', ttl) - date_part('epoch', now() - created_at),
+	date_part('epoch', delay) - date_part('epoch', now() - created_at), ` + ttlLeftSQL + `,
 	topic IS NOT NULL, mailbox_id, coalesce(owner, ''), owner_key, owner_since, coalesce(problem, '')`
+
+const ttlLeftSQL = `date_part('epoch', ttl) - date_part('epoch', now() - created_at)`
 
 func scanRow(from pgx.CollectableRow) (*row, error) {
 	r := new(row)

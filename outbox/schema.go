@@ -53,12 +53,12 @@ func (r Roles) formatGrants(schema string) (string, error) {
 		grants     []string
 	}{
 		{"--app-role", r.Application, []string{
-			"INSERT (" + applicationColumns + "),\n    SELECT (id) ON {schema}.outbox",
+			"INSERT (" + applicationColumns + "),\n    SELECT (destination, id, token, created_at) ON {schema}.outbox",
 			"SELECT, INSERT, DELETE ON {schema}.inbox",
 		}},
 		{"--relay-role", r.Relay, []string{
 			"SELECT, INSERT, UPDATE, DELETE ON {schema}.outbox, {schema}.outbox_sent, {schema}.outbox_attempts",
-			"SELECT, UPDATE ON {schema}.outbox_state",
+			"SELECT, UPDATE ON {schema}.outbox_state", "SELECT, UPDATE ON SEQUENCE {schema}.outbox_id_seq",
 		}},
 	} {
 		if role.name == "" {

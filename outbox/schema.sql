@@ -90,6 +90,23 @@ CREATE TRIGGER check_changed_row BEFORE UPDATE
     OF destination, body, content_type, headers, order_key, delay, ttl, priority, traceparent, tracestate
     ON {schema}.outbox FOR EACH ROW EXECUTE FUNCTION {schema}.outbox_check_row();
 
+-- The relay remembers which rows it has passed. After these changes by hand, it must look at all of them again.
+CREATE FUNCTION {schema}.outbox_end_term() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+    IF current_setting('sealmq.term_ended', true) IS DISTINCT FROM TG_TABLE_SCHEMA::text THEN
+        PERFORM set_config('sealmq.term_ended', TG_TABLE_SCHEMA, true);
+        EXECUTE format('UPDATE %I.outbox_state SET term = gen_random_uuid()', TG_TABLE_SCHEMA);
+    END IF;
+    RETURN NULL;
+END
+$$;
+CREATE TRIGGER end_term_on_update AFTER UPDATE OF destination, order_key, held ON {schema}.outbox
+    FOR EACH ROW WHEN (OLD.held OR (OLD.destination, OLD.order_key) IS DISTINCT FROM (NEW.destination, NEW.order_key))
+    EXECUTE FUNCTION {schema}.outbox_end_term();
+CREATE TRIGGER end_term_on_delete AFTER DELETE ON {schema}.outbox
+    FOR EACH ROW WHEN (OLD.held) EXECUTE FUNCTION {schema}.outbox_end_term();
+CREATE TRIGGER end_term_on_truncate AFTER TRUNCATE ON {schema}.outbox EXECUTE FUNCTION {schema}.outbox_end_term();
+
 CREATE TABLE {schema}.outbox_sent (
     sent_at timestamptz NOT NULL,
     expired boolean NOT NULL,

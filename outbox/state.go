@@ -36,6 +36,11 @@ type Target struct {
 	Service     string `json:"service"`
 }
 
+// leadsTo reports whether a relay may go on with the next target unasked: it is the same, or follows by a restore.
+func (t Target) leadsTo(next Target) bool {
+	return t == Target{} || t.Cluster == next.Cluster && t.Service == next.Service && t.Incarnation <= next.Incarnation
+}
+
 // Repair describes the last time that sent rows were moved back for another incarnation.
 type Repair struct {
 	At            time.Time `json:"at"`
@@ -53,8 +58,8 @@ type Period struct {
 // errNoState means that somebody has emptied the table.
 var errNoState = &fail.Error{
 	Exit: fail.ExitIntegrity, Code: "data", Message: "the table outbox_state has lost its row",
-	Hint: "put it back with INSERT INTO outbox_state (version) VALUES (1), and if the cluster was restored meanwhile, " +
-		"run: sealmq outbox resend",
+	Hint: "put it back with INSERT INTO outbox_state (version) VALUES (1), and if the cluster was restored " +
+		"meanwhile, run: sealmq outbox resend --since 7d",
 }
 
 // readState reads the state, and checks the version of the tables. clauses follow FROM, and can select or lock the row.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"golang.org/x/sync/semaphore"
+	"golang.org/x/time/rate"
 
 	"github.com/sealmq/sealmq/internal/sys/beat"
 )
@@ -19,6 +20,9 @@ var errTermEnded = errors.New("the term has ended")
 // batchesBytes limits the rows that all lanes together have in memory.
 const batchesBytes = 32 << 20
 
+// retriesPerSecond limits all stalled lanes together, so that thousands of them leave room for the others.
+const retriesPerSecond = 100
+
 // A term is the time in which one relay holds the lease, for one incarnation of the cluster and one run of the
 // database server.
 type term struct {
@@ -26,12 +30,14 @@ type term struct {
 	id          [16]byte
 	incarnation uint64
 	serverStart time.Time
+	repairedAt  time.Time // zero if no restore was ever repaired
 	leaseUntil  time.Time // as this term has last stored it; only keepLease uses it
 
 	ctx      context.Context // ends with the term
 	end      context.CancelCauseFunc
 	stopping context.Context // also ends when the relay stops; no batch begins after that
 	memory   *semaphore.Weighted
+	retries  *rate.Limiter
 	sending  sync.WaitGroup
 
 	mu    sync.Mutex
@@ -41,6 +47,7 @@ type term struct {
 func newTerm(r *Relay, incarnation uint64) *term {
 	return &term{
 		Relay: r, incarnation: incarnation, memory: semaphore.NewWeighted(batchesBytes), lanes: map[string]*lane{},
+		retries: rate.NewLimiter(retriesPerSecond, retriesPerSecond),
 	}
 }
 
@@ -102,9 +109,7 @@ func (t *term) lockTerm(tx transaction) error {
 
 // write runs a transaction during which the term is the present one.
 func (t *term) write(work func(transaction) error) error {
-	ctx, stop := context.WithTimeout(t.ctx, statementTimeout)
-	defer stop()
-	return t.db.transact(ctx, func(tx transaction) error {
+	return t.db.transact(t.ctx, func(tx transaction) error {
 		if err := t.lockTerm(tx); err != nil {
 			return err
 		}
@@ -114,10 +119,9 @@ func (t *term) write(work func(transaction) error) error {
 
 // read runs queries on a state of the database in which the term was the present one.
 func (t *term) read(prepare func(*snapshotRead)) error {
-	ctx, stop := context.WithTimeout(t.ctx, statementTimeout)
-	defer stop()
-	return t.db.readSnapshot(ctx, func(r *snapshotRead) {
-		r.queue(checkTermSQL, t.id, t.serverStart).QueryRow(func(row pgx.Row) error { return endTermIfNoRow(row.Scan()) })
+	return t.db.readSnapshot(t.ctx, func(r *snapshotRead) {
+		r.queue(checkTermSQL, t.id, t.serverStart).
+			QueryRow(func(row pgx.Row) error { return endTermIfNoRow(row.Scan()) })
 		prepare(r)
 	})
 }

@@ -464,7 +464,7 @@ func TestImportDirection(t *testing.T) {
 // layers lists the folders from the bottom up, as CONTRIBUTING.md shows them.
 var layers = [][]string{
 	{"internal/sys"}, {"internal", "wire", "envelope"}, {"storage", "raftlog"}, {"broker"}, {"client"}, {"manage"},
-	{"sidecar", "web", "bench"}, {"cmd"}, {"test"},
+	{"sidecar", "outbox", "web", "bench"}, {"cmd"}, {"test"},
 }
 
 func TestImportsPointDown(t *testing.T) {

@@ -159,9 +159,9 @@ func TestOutboxPod(t *testing.T) {
 		"the port of the probes is declared")
 	holds(relay.LivenessProbe.HTTPGet.Path == "/livez", "an outage restarts no pod")
 	holds(*secret.DefaultMode == 0o440 && pod.SecurityContext.FSGroup != nil, "the secret is accepted")
-	holds(strings.Contains(read("reference/outbox.md"), fmt.Sprintf("create secret generic %s --from-file=%s=shop.creds "+
-		"--from-file=%s=", secret.SecretName, secret.Items[0].Key, relay.Env[0].ValueFrom.SecretKeyRef.Key)),
-		"docs/reference/outbox.md makes the secret")
+	holds(strings.Contains(read("reference/outbox.md"), fmt.Sprintf("create secret generic %s "+
+		"--from-file=%s=shop.creds --from-file=%s=", secret.SecretName, secret.Items[0].Key,
+		relay.Env[0].ValueFrom.SecretKeyRef.Key)), "docs/reference/outbox.md makes the secret")
 }
 
 func TestWebPod(t *testing.T) {

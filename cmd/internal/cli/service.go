@@ -6,8 +6,8 @@ import (
 	"github.com/sealmq/sealmq/manage/fail"
 )
 
-// ServiceIdentityFile is [App.IdentityFile] for a command that runs a part of a service, such as "a sidecar". It refuses
-// an operator, who can neither send nor receive.
+// ServiceIdentityFile is [App.IdentityFile] for a command that runs a part of a service, such as "a sidecar". It
+// refuses an operator, who can neither send nor receive.
 func (a *App) ServiceIdentityFile(part string) (string, error) {
 	file, c, err := a.IdentityFile()
 	if err == nil && c != nil && c.Name.Principal() != c.Name.ID {

@@ -3,7 +3,6 @@ package outbox
 import (
 	"context"
 	"log/slog"
-	"net"
 	"net/http"
 	"time"
 
@@ -11,6 +10,7 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
+	"github.com/sealmq/sealmq/internal/sys/network"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/outbox"
 )
@@ -43,7 +43,8 @@ func (o *command) newRelay() *cobra.Command {
 	flags.DurationVar(&config.Poll, "poll", outbox.DefaultPoll, "the pause between two searches for new rows")
 	flags.StringArrayVar(&config.Owners, "owner", nil,
 		"also publish to the mailboxes of the identity `NAME`, even without a title (repeatable)")
-	flags.StringVar(&probeAddress, "probe-listen", "", "serve /livez, /readyz and /metrics on this `ADDRESS` without TLS")
+	flags.StringVar(&probeAddress, "probe-listen", "",
+		"serve /livez, /readyz and /metrics on this `ADDRESS` without TLS")
 	return c
 }
 
@@ -71,7 +72,7 @@ func (o *command) runRelay(ctx context.Context, db *outbox.Database, config outb
 	defer c.Close()
 	relay := outbox.NewRelay(db, c, config)
 	if probeAddress != "" {
-		listener, err := net.Listen("tcp", probeAddress)
+		listener, err := network.Listen(probeAddress)
 		if err != nil {
 			return fail.Usage("--probe-listen: %v", err)
 		}

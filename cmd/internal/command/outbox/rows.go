@@ -40,11 +40,13 @@ func (o *command) reportChange(action string, rows, sentRows int64) error {
 
 func (o *command) newRetry() *cobra.Command {
 	var rows outbox.Selection
-	var all, acceptOwner bool
+	var all bool
+	var may outbox.Consent
 	c := &cobra.Command{
 		Use: "retry", Short: "Send held rows, and those that wait behind them", Args: cobra.NoArgs,
 		Long: `Releases held rows. Those whose mailbox was missing or replaced go to the mailbox that has
-its name now, so do not retry the rows of a mailbox that was erased.
+its name now, so do not retry the rows of a mailbox that was erased. --all leaves those
+rows held, unless you add --accept-mailboxes.
 
 A row goes only to the owner that it was first meant for, or to that owner's successor.
 --accept-owner lets the present owner of the mailbox read the rows instead.`,
@@ -53,10 +55,11 @@ A row goes only to the owner that it was first meant for, or to that owner's suc
 		RunE: o.withDatabase(func(ctx context.Context, db *outbox.Database) error {
 			if all == (rows != outbox.Selection{}) {
 				return fail.Usage("choose the rows with --to or --id, or else pass --all")
-			} else if acceptOwner && rows.Destination == "" {
+			} else if may.Owner && rows.Destination == "" {
 				return fail.Usage("--accept-owner needs --to")
 			}
-			changed, err := db.Retry(ctx, rows, acceptOwner)
+			may.Mailbox = may.Mailbox || !all
+			changed, err := db.Retry(ctx, rows, may)
 			if err != nil {
 				return err
 			}
@@ -65,7 +68,9 @@ A row goes only to the owner that it was first meant for, or to that owner's suc
 	}
 	addSelectionFlags(c, &rows)
 	c.Flags().BoolVar(&all, "all", false, "the held rows of all destinations")
-	c.Flags().BoolVar(&acceptOwner, "accept-owner", false, "also send to another owner than the one that a row has")
+	c.Flags().BoolVar(&may.Mailbox, "accept-mailboxes", false,
+		"with --all, also the rows of missing or replaced mailboxes")
+	c.Flags().BoolVar(&may.Owner, "accept-owner", false, "also send to another owner than the one that a row has")
 	return c
 }
 
@@ -180,7 +185,8 @@ func (o *command) acceptCluster(ctx context.Context, db *outbox.Database, since 
 	if err != nil {
 		return err
 	} else if target == (outbox.Target{}) {
-		return fail.NotFound("start the relay with the new credentials first", "no relay has stopped for another cluster")
+		return fail.NotFound("start the relay with the new credentials first",
+			"no relay has stopped for another cluster")
 	}
 	o.Out.Say("the relay will send as %s", describeTarget(target))
 	return o.reportChange("resend", rows, 0)

@@ -80,17 +80,19 @@ func listFindings(s *outbox.Status, maxAge time.Duration) []clidoc.OutboxFinding
 		all = append(all, clidoc.OutboxFinding{Code: code, Text: fmt.Sprintf(format, args...)})
 	}
 	if s.Offered != (outbox.Target{}) {
-		add("other_cluster", "A relay has stopped, because it would send as %s. The rows were sent as %s. If the change "+
-			"is intended, run: sealmq outbox accept --cluster", describeTarget(s.Offered), describeTarget(s.Target))
+		add("other_cluster", "A relay has stopped, because it would send as %s. The rows were sent as %s. "+
+			"If the change is intended, run: sealmq outbox accept --cluster",
+			describeTarget(s.Offered), describeTarget(s.Target))
 	}
 	if !s.Loss.Until.IsZero() {
-		add("loss", "The restored backup may lack the rows that were sent %s, and these were already pruned. Send them "+
-			"again from your own data if you can. To accept the loss, run: sealmq outbox accept --loss",
+		add("loss", "The restored backup may lack the rows that were sent %s, and these were already pruned. "+
+			"Send them again from your own data if you can. To accept the loss, run: sealmq outbox accept --loss",
 			describePeriod(s.Loss))
 	}
 	if s.Held > 0 {
-		add("held", "Rows are held, and with them the later rows of their keys. When the cause is cured, run: "+
-			"sealmq outbox retry --all. To delete them for good, see: sealmq outbox drop --help")
+		add("held", "Rows are held, and with them the later rows of their keys. When the cause is cured, and "+
+			"unless the mailbox was erased, run: sealmq outbox retry --to MAILBOX. To delete them for good, "+
+			"see: sealmq outbox drop --help")
 	}
 	if s.Oldest <= maxAge {
 		return all
