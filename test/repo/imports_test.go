@@ -372,6 +372,7 @@ var never = []struct {
 	{"broker/internal", "broker/node", "a service sees its node through an interface, so its tests need no cluster"},
 	{"broker/restore", "broker/node", "a restore writes a data directory, and needs no running node"},
 	{"manage/ca", "broker", "the machine with the CA keys runs no node"},
+	{"client", "github.com/jackc", "a client carries no database driver"},
 	{"client", "broker", "a client carries no server"},
 	{"client", "raftlog", "a client carries no server"},
 	{"client", "storage", "a client carries no server"},
