@@ -22,11 +22,12 @@ RACE = -race -tags pebblegozstd $(foreach p,crypto/internal github.com/klauspost
 # A test's folder says when it runs; docs/internals/testing.md has the table. A folder that is not named here is in FULL.
 PACKAGES = $(patsubst github.com/sealmq/sealmq/%,./%,$(shell $(GO) list -e ./...))
 TOOLS = $(filter %/toolstest,$(PACKAGES))
+DATABASE = ./outbox% ./cmd/sealmq/outboxtest ./test/pipeline%
 SMOKE = ./cmd/sealmq/smoketest
 CORE = ./broker% ./client ./client/admin ./client/internal/% ./envelope ./internal/% ./manage/% ./raftlog% ./storage% ./wire%
 # The slowest packages start first, so that they do not run alone at the end.
 SLOWEST = ./cmd/sealmq ./test/race/clustertest ./test/full/clustertest ./client
-PLAIN = $(SLOWEST) $(filter-out %/toolstest ./test/prove ./test/repo $(SLOWEST),$(PACKAGES))
+PLAIN = $(SLOWEST) $(filter-out %/toolstest ./test/prove ./test/repo $(DATABASE) $(SLOWEST),$(PACKAGES))
 QUICK = $(filter $(CORE),$(PLAIN))
 FULL = $(filter-out $(CORE) $(SMOKE) ./test/race/%,$(PLAIN))
 # With SHORT, these packages meet the race detector only inside clusters and clients: their own tests are slow under
@@ -72,6 +73,10 @@ KUBERNETES_ENV = $(CACHE)/kubernetes-$(firstword $(shell cksum $(DEPLOY)/kuberne
 # The Python package is built and tested with the oldest Python that it supports. VENV has it installed.
 PACKAGE_ENV = $(CACHE)/python-$(firstword $(shell cksum client/python/packages.txt))
 VENV = $(CURDIR)/bin/venv
+
+# The pipeline test has its own Node.js and Python, with the drivers for PostgreSQL.
+PIPELINE = test/pipeline
+PIPELINE_ENV = $(CACHE)/pipeline-$(firstword $(shell cksum $(PIPELINE)/packages.txt))
 
 STORES_LIST = cmd/sealmq/toolstest/testdata/stores.txt
 STORES_ENV = $(CACHE)/stores-$(firstword $(shell cksum $(STORES_LIST)))
@@ -145,6 +150,22 @@ ci: ## all that CI runs; needs root on Debian, and installs packages; PARTS= for
 test-tools: ## the tests that need root, systemd, curl, jq, HAProxy or promtool
 	$(TEST) -count=1 $(TOOLS)
 	$(GO) test -C tools/release -count=1 -vet=off .
+
+test-outbox: test-pipeline ## the outbox, and a pipeline in three languages through kills and restores; needs PostgreSQL, PgBouncer and micromamba
+	$(TEST) -count=1 ./outbox/... ./cmd/sealmq/outboxtest
+
+test-pipeline: export PATH := $(PIPELINE_ENV)/bin:$(PATH)
+test-pipeline: build pipeline-tools client/typescript/node_modules/.package-lock.json $(PIPELINE)/node/node_modules/.package-lock.json ## the pipeline of make test-outbox, and its linters; SEED= and ROUNDS= for other and more faults
+	cd client/typescript && npx tsc
+	cd $(PIPELINE)/node && npx biome ci --error-on-warnings && npx tsc
+	cd $(PIPELINE)/python && ruff check --no-cache && ruff format --no-cache --diff
+	cd $(PIPELINE)/python && MYPYPATH='$(CURDIR)/client/python' mypy --cache-dir '$(PIPELINE_ENV)/mypy' --strict --follow-imports silent .
+	$(GO) build -o bin/test/ ./$(PIPELINE)/goservice
+	$(TEST) -count=1 -v ./$(PIPELINE) -sealmq '$(CURDIR)/bin/sealmq' -goservice '$(CURDIR)/bin/test/goservice' \
+	  -tools '$(PIPELINE_ENV)' $(if $(SEED),-seed $(SEED)) $(if $(ROUNDS),-rounds $(ROUNDS))
+
+pipeline-tools:
+	@$(call conda,$(PIPELINE_ENV),$(PIPELINE)/packages.txt)
 
 test-js: client/typescript/node_modules/.package-lock.json ## the Node.js client and its package; needs Node.js 20.19 or later
 	cd client/typescript && npm test && npm run test:package
@@ -331,5 +352,5 @@ fuzz: ## every fuzz target for ten seconds on one CPU; FUZZTIME= for another tim
 	  xargs -n 2 -P "$$(getconf _NPROCESSORS_ONLN)" sh -c \
 	  '$(GO) test -vet=off -run "^$$" -fuzz "^$$1$$" -fuzztime $(FUZZTIME) -parallel 1 "$$0" || { echo "$$1 has failed" >&2; exit 1; }'
 
-.PHONY: help ci release-check lint test-repo build packages test-packages vulns demo test test-race test-full test-tools test-js python-tools python-package test-python bench-python conformance lies lies-planted interop interop-python docs chart test-deploy browser check promises claims bench bench-peers bench-readme generate prove prove-sample sim sim-years sim-exact sim-planted stores soak fuzz
+.PHONY: help ci release-check lint test-repo build packages test-packages vulns demo test test-race test-full test-tools test-outbox test-pipeline pipeline-tools test-js python-tools python-package test-python bench-python conformance lies lies-planted interop interop-python docs chart test-deploy browser check promises claims bench bench-peers bench-readme generate prove prove-sample sim sim-years sim-exact sim-planted stores soak fuzz
 .DEFAULT_GOAL := help

@@ -22,6 +22,7 @@ var unscripted = map[string][]string{
 	"start/python.md":         {""},                                                    // make test-python
 	"guides/http.md":          {""},                                                    // sidecar/rest/toolstest
 	"guides/migrating.md":     {""},                                                    // make interop
+	"guides/outbox.md":        {""},                                                    // make test-outbox
 	"guides/webhooks.md":      {"mailbox create"},                                      // make interop
 	"operating/console.md":    {"dev --web", "systemctl enable", "docker run"},         // toolstest
 	"operating/deploy.md":     {""},                                                    // toolstest

@@ -44,8 +44,7 @@ var (
 
 type (
 	Job   struct{ Run func(context.Context) error }
-	store struct{ db *sql.DB }
-	txKey struct{}
+	Order struct{ ID, Customer string; Quantity, Cents int }
 )
 `
 

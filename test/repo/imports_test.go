@@ -96,6 +96,8 @@ var arrows = map[string][]string{
 	"test/testkit/pgtest":     {"test/testkit"},
 	"test/testkit/released":   {},
 
+	"test/pipeline/goservice": {"client"},
+
 	"cmd/internal/cli": {
 		"cmd/internal/clidoc", "cmd/internal/install", "cmd/internal/kubectl", "manage/nodes",
 	},

@@ -1,0 +1,63 @@
+// Package pipeline tests the promise of docs/guides/outbox.md with real processes: a row that commits in the sender's
+// database takes effect once in the receiver's, in the order of its key.
+//
+//	shop --outbox--> pricing.orders --step--> billing.orders --inbox, outbox--> invoices.> --inbox--> shop
+//
+// The services pricing and billing each have a worker in Go, in Node.js and in Python. A message that comes again often
+// goes to another language, so all clients must derive the same steps and inbox keys. Run it with make test-outbox.
+package pipeline
+
+import (
+	"flag"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/sealmq/sealmq/test/testkit"
+)
+
+var (
+	sealmqFlag    = flag.String("sealmq", "", "the absolute path of the program sealmq")
+	goServiceFlag = flag.String("goservice", "", "the absolute path of the program that ./goservice builds")
+	toolsFlag     = flag.String("tools", "", "the directory into which packages.txt is installed")
+	seedFlag      = flag.Uint64("seed", 1, "the seed for the order of the faults and for their victims")
+	roundsFlag    = flag.Int("rounds", 1, "how often each fault occurs")
+)
+
+const (
+	// patience is how long a condition may take on a busy machine.
+	patience     = 2 * time.Minute
+	pollInterval = 100 * time.Millisecond
+)
+
+func needPrograms(t *testing.T) {
+	if *sealmqFlag == "" || *goServiceFlag == "" || *toolsFlag == "" {
+		testkit.CannotRun(t, "this test needs the programs that make test-outbox builds")
+	}
+}
+
+func findTool(name string) string { return filepath.Join(*toolsFlag, "bin", name) }
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// findSource returns the absolute path of a file that is named relative to this package.
+func findSource(t *testing.T, name string) string {
+	path, err := filepath.Abs(name)
+	check(t, err)
+	return path
+}
+
+// poll reports whether the condition has become true in time.
+func poll(isMet func() bool) bool {
+	for deadline := time.Now().Add(patience); time.Now().Before(deadline); time.Sleep(pollInterval) {
+		if isMet() {
+			return true
+		}
+	}
+	return false
+}
