@@ -368,6 +368,17 @@ func sampleDocuments() []api.Document {
 			}},
 		api.Sidecar{Kind: "Sidecar", URL: "http://127.0.0.1:7480", ProbeURL: "http://10.0.0.1:7481", Identity: "shop",
 			TokenFile: "shop.token"},
+		clidoc.OutboxInit{Kind: "OutboxInit", Schema: "sealmq", Created: true},
+		clidoc.OutboxChange{Kind: "OutboxChange", Action: "drop", Rows: 2, SentRows: 1200},
+		clidoc.OutboxStatus{Kind: "OutboxStatus", Relay: true, Waiting: 3, Held: 1, OldestS: 90, Expired: 2,
+			Repair: &clidoc.OutboxRepair{Rows: 40}, Loss: &clidoc.OutboxLoss{},
+			Destinations: []clidoc.OutboxDestination{{
+				Destination: "orders", Waiting: 3, Held: 1, OldestS: 90, Problem: "too_large",
+				Problems: []clidoc.OutboxProblem{
+					{Code: "too_large", Detail: "the cause\nthe hint", Held: true, Rows: 1, FirstID: 17},
+				},
+			}},
+			Findings: []clidoc.OutboxFinding{{Code: "held", Text: "Rows are held."}}},
 		api.Demo{Kind: "Demo", OK: true, Files: 3, Messages: 7, Bytes: 1234, FailoverMS: 612.5, BytesScanned: 1 << 30,
 			Killed: "n2"},
 		clidoc.Bench{Report: &bench.Report{Kind: "BenchRun", Workload: "send", Target: "sealmq", Version: "devel",
