@@ -194,8 +194,8 @@ func (s *send) prepareStep() error {
 	case s.reply:
 		return fail.Usage("--step and --reply cannot be combined: a repeated step would get no reply")
 	case s.stepOrigin == "":
-		return fail.Usage("--step needs $%s%s: run the command under sealmq work, or set the variable to the "+
-			"step_origin of a received message", messagePrefix, stepOriginName)
+		return fail.Usage("--step needs $%s%s: use it in a program that sealmq work runs, or set the variable "+
+			"to the step_origin of a received message", messagePrefix, stepOriginName)
 	}
 	return nil
 }
