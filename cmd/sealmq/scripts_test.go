@@ -2,7 +2,6 @@ package main
 
 import (
 	"bytes"
-	"crypto/ed25519"
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
@@ -47,7 +46,7 @@ func TestScripts(t *testing.T) {
 			return nil
 		},
 		Cmds: clitest.Commands{
-			"lasts": lasts, "aged": aged, "ended": endedCertificate, "printed": printed,
+			"lasts": lasts, "aged": aged, "ended": endedCertificate,
 			"weaken": weaken, "rewrite": rewrite, "hosts": certificateHosts,
 			"unmarked": unmarked, "follow": follow, "scrapes": scrapes, "agedtitle": agedTitle,
 		},
@@ -94,7 +93,7 @@ func aged(ts *testscript.TestScript, neg bool, args []string) {
 func agedTitle(ts *testscript.TestScript, neg bool, args []string) {
 	days, err := strconv.Atoi(args[0])
 	ts.Check(err)
-	key, err := pki.ReadPrivateKey(ts.MkAbs(args[1] + "/org.key"))
+	key, err := pki.ReadSigningKey(ts.MkAbs(args[1] + "/org.key"))
 	ts.Check(err)
 	paths, err := filepath.Glob(ts.MkAbs(args[1] + "/signed/titles/*.pem"))
 	ts.Check(err)
@@ -108,7 +107,7 @@ func agedTitle(ts *testscript.TestScript, neg bool, args []string) {
 		for _, at := range []*time.Time{&title.Since, &title.Issued, &title.Until} {
 			*at = at.AddDate(0, 0, -days)
 		}
-		ts.Check(title.Sign(key.(ed25519.PrivateKey)))
+		ts.Check(title.Sign(key))
 		block.Bytes = title.Marshal()
 		ts.Check(os.WriteFile(path, pem.EncodeToMemory(block), 0o600))
 	}

@@ -30,6 +30,7 @@ func topics() []*cobra.Command {
 var variables = [][]string{
 	{"SEALMQ_CONTEXT", "the context file, if --context is not given"},
 	{"SEALMQ_CREDENTIALS", "the text of a credentials file; it takes precedence over SEALMQ_CONTEXT"},
+	{"SEALMQ_SIGNER", "the program that signs with CA and organisation keys in an HSM or KMS"},
 	{"SEALMQ_PASSPHRASE_FILE", "the file that contains the identity's passphrase, if it has one"},
 	{"SEALMQ_INSTANCE", "what sealmq connection ls shows for this process (default: the host's name)"},
 	{"SEALMQ_DATABASE", "the address of PostgreSQL for sealmq outbox, if --database is not given"},

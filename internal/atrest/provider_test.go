@@ -128,7 +128,7 @@ func TestBadProgramsChangeNothing(t *testing.T) {
 	} {
 		root := rootWith(t, FromProgram, "#!/bin/sh\n"+script)
 		if reason == "no response" {
-			root.(*program).patience = 50 * time.Millisecond
+			root.(*program).Patience = 50 * time.Millisecond
 		}
 		if file, err := rotatedTo(t, root); file != nil || !strings.Contains(fmt.Sprint(err), reason) {
 			t.Errorf("%s: %v", script, err)

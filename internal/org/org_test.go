@@ -60,7 +60,7 @@ func TestFormats(t *testing.T) {
 	endorsement := ed25519.Sign(keyOf(1), codec.PAE("sealmq/org-successor/v1", two[:]))
 	identity, signer := "07"+strings.Repeat("00", 31), hex.EncodeToString(one[:])+"00"
 	ann := sign(t, name("ann", 7, 0, 1), 1)
-	many := sign(t, by(Endorse(keyOf(1), two), title("*", "a.>", 1)), 2)
+	many := sign(t, by(endorse(keyOf(1), two), title("*", "a.>", 1)), 2)
 	for body, s := range map[string]*Statement{
 		"0101" + times + "03616e6e" + identity + signer:                                ann,
 		"0102" + times + "012a" + "03612e3e" + fmt.Sprintf("%x40%x", two, endorsement): many,
@@ -80,7 +80,7 @@ func TestFormats(t *testing.T) {
 }
 
 func TestChangedStatementsDoNotCount(t *testing.T) {
-	successor, long := Endorse(keyOf(1), public(2)), strings.Repeat("a.", 127)+"a"
+	successor, long := endorse(keyOf(1), public(2)), strings.Repeat("a.", 127)+"a"
 	for _, s := range []*Statement{
 		sign(t, name("ann", 7, 0, 400), 1), sign(t, title("p.*", wire.OwnName, 1), 1),
 		sign(t, by(successor, title(long, long, 1)), 2),
@@ -141,7 +141,7 @@ func TestInvalidStatementsAreRefused(t *testing.T) {
 }
 
 func TestOnlyTheKeyAndItsSuccessorCount(t *testing.T) {
-	endorsed := Endorse(keyOf(1), public(2))
+	endorsed := endorse(keyOf(1), public(2))
 	for what, tt := range map[string]struct {
 		signer Signer
 		key    byte
@@ -151,9 +151,9 @@ func TestOnlyTheKeyAndItsSuccessorCount(t *testing.T) {
 		"its successor":                {endorsed, 2, true},
 		"a foreign key":                {Signer{Key: public(3)}, 3, false},
 		"a key that claims to be it":   {Signer{Key: public(1)}, 3, false},
-		"a key that endorses itself":   {Endorse(keyOf(3), public(3)), 3, false},
+		"a key that endorses itself":   {endorse(keyOf(3), public(3)), 3, false},
 		"the endorsement of another":   {Signer{public(3), endorsed.Endorsement}, 3, false},
-		"the successor of a successor": {Endorse(keyOf(2), public(3)), 3, false},
+		"the successor of a successor": {endorse(keyOf(2), public(3)), 3, false},
 	} {
 		if sign(t, by(tt.signer, name("ann", 7, 0, 1)), tt.key).From(public(1)) != tt.want {
 			t.Errorf("%s: want %v", what, tt.want)
@@ -170,7 +170,7 @@ func TestMembershipInACertificate(t *testing.T) {
 	}
 	ann := sign(t, name("ann", 7, 0, 1), 1)
 	named := &Membership{ann.Signer, day(3), ann}
-	for _, m := range []*Membership{named, {Signer: Endorse(keyOf(1), public(2))}} {
+	for _, m := range []*Membership{named, {Signer: endorse(keyOf(1), public(2))}} {
 		if got, err := of("ann", "other", m.Unit()); err != nil || !reflect.DeepEqual(got, m) {
 			t.Errorf("%+v comes back as %+v, %v", m, got, err)
 		}
@@ -207,7 +207,7 @@ func TestRequestedKey(t *testing.T) {
 }
 
 func TestAdmits(t *testing.T) {
-	own, successor, foreign := Signer{Key: public(1)}, Endorse(keyOf(1), public(2)), Signer{Key: public(3)}
+	own, successor, foreign := Signer{Key: public(1)}, endorse(keyOf(1), public(2)), Signer{Key: public(3)}
 	lenient, enforced := &Membership{Signer: own}, &Membership{Signer: own, Enforced: day(5)}
 	for i, tt := range []struct {
 		now, next    *Membership
@@ -284,7 +284,7 @@ func TestTitleOf(t *testing.T) {
 // FuzzParse reads any bytes as a statement and as a membership. What parses must encode to the same bytes, because
 // signatures are verified over that encoding.
 func FuzzParse(f *testing.F) {
-	ann := sign(f, by(Endorse(keyOf(1), public(2)), name("ann", 7, 0, 1)), 2)
+	ann := sign(f, by(endorse(keyOf(1), public(2)), name("ann", 7, 0, 1)), 2)
 	f.Add(ann.Marshal())
 	f.Add(sign(f, title("p.*", wire.OwnName, 1), 1).Marshal())
 	f.Add((&Membership{ann.Signer, day(0), ann}).Marshal())
@@ -297,4 +297,10 @@ func FuzzParse(f *testing.F) {
 			t.Errorf("the membership %x encodes to %x", b, m.Marshal())
 		}
 	})
+}
+
+// endorse is [Endorse] with a key in memory, which cannot fail.
+func endorse(former ed25519.PrivateKey, next [32]byte) Signer {
+	s, _ := Endorse(former, next)
+	return s
 }

@@ -7,6 +7,7 @@ package org
 
 import (
 	"bytes"
+	"crypto"
 	"crypto/ed25519"
 	"errors"
 	"fmt"
@@ -45,8 +46,9 @@ type Signer struct {
 }
 
 // Endorse returns the signer for the key that replaces former.
-func Endorse(former ed25519.PrivateKey, next [32]byte) Signer {
-	return Signer{next, ed25519.Sign(former, codec.PAE(labelSuccessor, next[:]))}
+func Endorse(former crypto.Signer, next [32]byte) (Signer, error) {
+	endorsement, err := former.Sign(nil, codec.PAE(labelSuccessor, next[:]), crypto.Hash(0))
+	return Signer{next, endorsement}, err
 }
 
 // SpeaksFor reports whether s is the key root, or its direct successor.
@@ -89,8 +91,12 @@ type Statement struct {
 }
 
 // Sign signs s with the private key of s.Signer. It fails if [Parse] would refuse the result.
-func (s *Statement) Sign(key ed25519.PrivateKey) error {
-	s.signature = [ed25519.SignatureSize]byte(ed25519.Sign(key, s.signed()))
+func (s *Statement) Sign(key crypto.Signer) error {
+	signature, err := key.Sign(nil, s.signed(), crypto.Hash(0))
+	if err != nil {
+		return err
+	}
+	s.signature = [ed25519.SignatureSize]byte(signature)
 	parsed, err := Parse(s.Marshal())
 	if err == nil {
 		*s = *parsed

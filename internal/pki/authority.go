@@ -1,6 +1,7 @@
 package pki
 
 import (
+	"crypto"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -17,6 +18,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/internal/bom"
+	"github.com/sealmq/sealmq/internal/signing"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 )
 
@@ -37,7 +39,7 @@ type Authority struct {
 	kind    Kind
 	cluster [16]byte
 	cert    *x509.Certificate
-	key     *ecdsa.PrivateKey
+	key     crypto.Signer
 	others  []*x509.Certificate // its predecessor or successor, if there is one
 
 	replacement Replacement // see Replacing
@@ -45,14 +47,22 @@ type Authority struct {
 	unattended  bool        // see Unattended
 }
 
+// GenerateKey returns a new private key for a CA.
+func GenerateKey() (crypto.Signer, error) { return ecdsa.GenerateKey(elliptic.P256(), rand.Reader) }
+
 // CreateAuthority creates a CA with a new key.
 func CreateAuthority(kind Kind, cluster [16]byte) (*Authority, error) {
-	if _, known := roles[kind]; !known {
-		return nil, fmt.Errorf("there is no %q CA", kind)
-	}
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	key, err := GenerateKey()
 	if err != nil {
 		return nil, err
+	}
+	return CreateAuthorityWithKey(kind, cluster, key)
+}
+
+// CreateAuthorityWithKey creates a CA with a P-256 key, which may be external.
+func CreateAuthorityWithKey(kind Kind, cluster [16]byte, key crypto.Signer) (*Authority, error) {
+	if _, known := roles[kind]; !known {
+		return nil, fmt.Errorf("there is no %q CA", kind)
 	}
 	now := time.Now()
 	domain := domainOf(kind, cluster)
@@ -90,7 +100,7 @@ func serial() *big.Int {
 // CertFile returns the path of the certificate of a CA that was saved in dir.
 func CertFile(dir string, kind Kind) string { return filepath.Join(dir, string(kind)+".crt") }
 
-// KeyFile returns the path of a CA's private key. Anyone with that key can issue certificates for any name.
+// KeyFile returns the path of a CA's key. Anyone who can use that key can issue certificates for any name.
 func KeyFile(dir string, kind Kind) string { return filepath.Join(dir, string(kind)+".key") }
 
 // Save writes the CA to dir, creating the directory if necessary. It does not overwrite an existing CA.
@@ -107,7 +117,7 @@ func (a *Authority) Save(dir string) error {
 
 // LoadAuthority reads a CA that [Authority.Save] wrote.
 func LoadAuthority(dir string, kind Kind) (*Authority, error) {
-	key, err := readKey(KeyFile(dir, kind))
+	key, err := readAuthorityKey(KeyFile(dir, kind))
 	if err != nil {
 		return nil, err
 	}
@@ -135,6 +145,9 @@ func LoadAuthority(dir string, kind Kind) (*Authority, error) {
 
 // Kind returns the CA's kind.
 func (a *Authority) Kind() Kind { return a.kind }
+
+// ProbeKey returns an error if the CA's key is external, and the signing program cannot sign with it.
+func (a *Authority) ProbeKey() error { return signing.Probe(a.key) }
 
 // Cluster returns the ID of the CA's cluster.
 func (a *Authority) Cluster() [16]byte { return a.cluster }
@@ -257,21 +270,18 @@ func (a *Authority) sign(
 		}
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, a.cert, key, a.key)
-	if err != nil {
+	if err != nil && !signing.IsFailure(err) {
 		return nil, fmt.Errorf("signing %s: %w", name, err)
 	}
-	return der, nil
+	return der, err
 }
 
-func (a *Authority) leaf(der []byte, key *ecdsa.PrivateKey) (Leaf, error) {
-	private, err := x509.MarshalPKCS8PrivateKey(key)
+func (a *Authority) leaf(der []byte, key crypto.Signer) (Leaf, error) {
+	text, err := encodeKey(key)
 	if err != nil {
 		return Leaf{}, err
 	}
-	return Leaf{
-		CertPEM: pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}),
-		KeyPEM:  pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private}),
-	}, nil
+	return Leaf{CertPEM: pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), KeyPEM: text}, nil
 }
 
 // NewRequest generates a key and a certificate signing request for a service, for a CA on another machine. units

@@ -2,6 +2,7 @@ package pki
 
 import (
 	"bytes"
+	"crypto"
 	"crypto/ecdsa"
 	"crypto/x509"
 	"encoding/pem"
@@ -9,6 +10,7 @@ import (
 	"fmt"
 
 	"github.com/sealmq/sealmq/internal/bom"
+	"github.com/sealmq/sealmq/internal/signing"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/files"
 )
@@ -51,8 +53,9 @@ func ReadBlock(path, blockType string) ([]byte, error) {
 	return block.Bytes, nil
 }
 
+// readKey reads the private key of a certificate that is not a CA's.
 func readKey(path string) (*ecdsa.PrivateKey, error) {
-	parsed, err := ReadPrivateKey(path)
+	parsed, err := ReadSigningKey(path)
 	key, ok := parsed.(*ecdsa.PrivateKey)
 	if err == nil && !ok {
 		err = &FileError{path, "is not an ECDSA key"}
@@ -60,17 +63,41 @@ func readKey(path string) (*ecdsa.PrivateKey, error) {
 	return key, err
 }
 
-// CreatePrivateKey writes a private key to a new file that only its owner can read.
-func CreatePrivateKey(path string, key any) error {
+// readAuthorityKey reads the key of a CA, which may be external.
+func readAuthorityKey(path string) (crypto.Signer, error) {
+	key, err := ReadSigningKey(path)
+	if err == nil && !isECDSA(key) {
+		return nil, &FileError{path, "is not an ECDSA key"}
+	}
+	return key, err
+}
+
+func isECDSA(key crypto.Signer) bool {
+	_, is := key.Public().(*ecdsa.PublicKey)
+	return is
+}
+
+// encodeKey returns the content of a key's file.
+func encodeKey(key crypto.Signer) ([]byte, error) {
+	if external, is := key.(*signing.Key); is {
+		block, err := external.MarshalBlock()
+		return pem.EncodeToMemory(block), err
+	}
 	der, err := x509.MarshalPKCS8PrivateKey(key)
+	return pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}), err
+}
+
+// CreateKeyFile writes a private key, or the reference to an external one, to a new file that only its owner can read.
+func CreateKeyFile(path string, key crypto.Signer) error {
+	text, err := encodeKey(key)
 	if err != nil {
 		return err
 	}
-	return durable.Create(path, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}), 0o600)
+	return durable.Create(path, text, 0o600)
 }
 
-// ReadPrivateKey reads a private key, and refuses one that others may read.
-func ReadPrivateKey(path string) (any, error) {
+// ReadSigningKey reads a private key or the reference to an external one. It refuses a file that others may read.
+func ReadSigningKey(path string) (crypto.Signer, error) {
 	info, err := files.Stat(path)
 	if err != nil {
 		return nil, err
@@ -84,15 +111,28 @@ func ReadPrivateKey(path string) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	return ParseSigningKey(path, data)
+}
+
+// ParseSigningKey parses the content of a key file. The path is for errors.
+func ParseSigningKey(path string, data []byte) (crypto.Signer, error) {
 	block, _ := pem.Decode(bom.Trim(data))
+	if block != nil && block.Type == signing.BlockType {
+		key, err := signing.Parse(block)
+		if err != nil {
+			return nil, &FileError{path, "cannot be parsed as an external key: " + err.Error()}
+		}
+		return key, nil
+	}
 	if block == nil || block.Type != "PRIVATE KEY" {
 		return nil, &FileError{path, "is not a PEM-encoded PKCS #8 private key"}
 	}
-	parsed, err := x509.ParsePKCS8PrivateKey(block.Bytes)
-	if err != nil {
+	parsed, _ := x509.ParsePKCS8PrivateKey(block.Bytes)
+	key, ok := parsed.(crypto.Signer)
+	if !ok {
 		return nil, &FileError{path, "cannot be parsed as a private key"}
 	}
-	return parsed, nil
+	return key, nil
 }
 
 // readCerts reads one or more certificates.

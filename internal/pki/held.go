@@ -1,13 +1,9 @@
 package pki
 
 import (
-	"crypto/ecdsa"
 	"crypto/x509"
-	"encoding/pem"
 	"fmt"
 	"time"
-
-	"github.com/sealmq/sealmq/internal/bom"
 )
 
 // Held is one CA in a copy of a CA directory.
@@ -36,12 +32,8 @@ func HeldIn(files map[string][]byte, kind Kind) (all []Held, err error) {
 		if state == Next && files[name] == nil {
 			continue
 		}
-		var parsed any
-		if block, _ := pem.Decode(bom.Trim(files[name])); block != nil {
-			parsed, _ = x509.ParsePKCS8PrivateKey(block.Bytes)
-		}
-		key, ok := parsed.(*ecdsa.PrivateKey)
-		if !ok {
+		key, err := ParseSigningKey(name, files[name])
+		if err != nil || !isECDSA(key) {
 			return nil, &FileError{name, "is missing, or is not a PEM-encoded ECDSA key"}
 		}
 		// A successor without a certificate is what an interrupted "authority new" leaves. Nobody trusts it.

@@ -113,7 +113,8 @@ func TestAuthorityRoundTrip(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if again.Kind() != k || again.Cluster() != testCluster || !again.cert.Equal(a.cert) || !again.key.Equal(a.key) {
+		if again.Kind() != k || again.Cluster() != testCluster || !again.cert.Equal(a.cert) ||
+			!a.key.(*ecdsa.PrivateKey).Equal(again.key) {
 			t.Errorf("the %s authority came back different", k)
 		}
 	}

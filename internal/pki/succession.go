@@ -1,7 +1,7 @@
 package pki
 
 import (
-	"crypto/ecdsa"
+	"crypto"
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/sealmq/sealmq/internal/signing"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/files"
 )
@@ -37,11 +38,13 @@ type AuthorityInfo struct {
 	Kind  Kind
 	State AuthorityState
 	Until time.Time
+	// ExternalKey is the name that the signing program has for the key. It is empty for a file and for an old CA.
+	ExternalKey string
 }
 
 // AuthoritiesIn returns the CAs of one kind in a directory.
 func AuthoritiesIn(dir string, kind Kind) (all []AuthorityInfo, err error) {
-	key, err := readKey(KeyFile(dir, kind))
+	key, err := readAuthorityKey(KeyFile(dir, kind))
 	if err != nil {
 		return nil, err
 	}
@@ -49,24 +52,25 @@ func AuthoritiesIn(dir string, kind Kind) (all []AuthorityInfo, err error) {
 	if err != nil {
 		return nil, err
 	}
-	next, err := readKey(nextKeyFile(dir, kind))
+	next, err := readAuthorityKey(nextKeyFile(dir, kind))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
 	for _, cert := range certs {
-		state := Old
-		if key.PublicKey.Equal(cert.PublicKey) {
-			state = Signs
-		} else if next != nil && next.PublicKey.Equal(cert.PublicKey) {
-			state = Next
+		info := AuthorityInfo{Kind: kind, State: Old, Until: cert.NotAfter}
+		if signing.HasPublicKey(key, cert.PublicKey) {
+			info.State, info.ExternalKey = Signs, signing.NameOf(key)
+		} else if next != nil && signing.HasPublicKey(next, cert.PublicKey) {
+			info.State, info.ExternalKey = Next, signing.NameOf(next)
 		}
-		all = append(all, AuthorityInfo{kind, state, cert.NotAfter})
+		all = append(all, info)
 	}
 	return all, nil
 }
 
-// AddSuccessor creates the successor of a CA in a directory. The successor is trusted, but does not sign yet.
-func AddSuccessor(dir string, kind Kind) error {
+// AddSuccessor creates the successor of a CA in a directory, with the given key. The successor is trusted, but does not
+// sign yet.
+func AddSuccessor(dir string, kind Kind, key crypto.Signer) error {
 	certs, err := readCerts(CertFile(dir, kind))
 	if err != nil {
 		return err
@@ -78,7 +82,7 @@ func AddSuccessor(dir string, kind Kind) error {
 	if err != nil {
 		return &FileError{CertFile(dir, kind), err.Error()}
 	}
-	successor, err := CreateAuthority(kind, domain.Cluster)
+	successor, err := CreateAuthorityWithKey(kind, domain.Cluster, key)
 	if err != nil {
 		return err
 	}
@@ -94,7 +98,7 @@ func AddSuccessor(dir string, kind Kind) error {
 
 // Succeed makes a CA's successor the signing CA.
 func Succeed(dir string, kind Kind) error {
-	next, err := readKey(nextKeyFile(dir, kind))
+	next, err := readAuthorityKey(nextKeyFile(dir, kind))
 	if errors.Is(err, fs.ErrNotExist) {
 		return &FileError{CertFile(dir, kind), "has no successor yet"}
 	}
@@ -128,9 +132,9 @@ func Retire(dir string, kind Kind) error {
 }
 
 // splitByKey returns the certificate for a key, nil if there is none, and the others.
-func splitByKey(certs []*x509.Certificate, key *ecdsa.PrivateKey) (of *x509.Certificate, others []*x509.Certificate) {
+func splitByKey(certs []*x509.Certificate, key crypto.Signer) (of *x509.Certificate, others []*x509.Certificate) {
 	for _, cert := range certs {
-		if of == nil && key.PublicKey.Equal(cert.PublicKey) {
+		if of == nil && signing.HasPublicKey(key, cert.PublicKey) {
 			of = cert
 		} else {
 			others = append(others, cert)

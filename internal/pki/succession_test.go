@@ -36,13 +36,14 @@ func TestSuccession(t *testing.T) {
 		if Succeed(ca, Client) == nil {
 			t.Error("nobody succeeds")
 		}
-		if err := AddSuccessor(ca, Client); err != nil {
+		key, _ := GenerateKey()
+		if err := AddSuccessor(ca, Client, key); err != nil {
 			t.Fatal(err)
 		}
 		if a := states(Signs, Next); !a.Signed(old) {
 			t.Error("the successor signs at once")
 		}
-		if Retire(ca, Client) == nil || AddSuccessor(ca, Client) == nil {
+		if Retire(ca, Client) == nil || AddSuccessor(ca, Client, key) == nil {
 			t.Error("a step was left out, or done twice")
 		}
 		var a *Authority

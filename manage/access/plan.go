@@ -296,6 +296,8 @@ func (p *Plan) CheckSigning() error {
 			growing = append(growing, "\n  "+s.Subject+" for "+s.Resource)
 		} else if err := p.state.signer.CheckTitle(s.Subject, s.Resource); err != nil {
 			return err
+		} else if err := p.state.signer.ProbeKey(); err != nil {
+			return err
 		}
 	}
 	if len(growing) == 0 {

@@ -218,6 +218,11 @@ func (d AuthorityList) Render(p *Page) {
 	Tabulate(p, d.Items, "AUTHORITY, STATE, GOOD UNTIL", func(a AuthorityItem) []string {
 		return []string{a.Authority, a.State, time.Time(a.Until).UTC().Format(time.DateOnly)}
 	})
+	for _, a := range d.Items {
+		if a.ExternalKey != "" {
+			p.Line("the %s CA (%s) has its key in an HSM or KMS, as %s", a.Authority, a.State, a.ExternalKey)
+		}
+	}
 }
 
 // AuthorityItem is one certificate authority.
@@ -225,6 +230,8 @@ type AuthorityItem struct {
 	Authority string `json:"authority"` // client, peer or operator
 	State     string `json:"state"`     // signs, next or old
 	Until     Time   `json:"until"`
+	// ExternalKey is the name of the key in an HSM or KMS. It is absent for a file and for an old CA.
+	ExternalKey string `json:"external_key,omitempty"`
 }
 
 // CertificateList is the result of "renew".

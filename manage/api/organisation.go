@@ -16,6 +16,8 @@ type Organisation struct {
 	Key         string `json:"key"`
 	Fingerprint string `json:"fingerprint"`
 	EnforcedAt  Time   `json:"enforced_at,omitzero"` // absent while unsigned names are accepted
+	// ExternalKey is the name of the key in an HSM or KMS. It is absent for a file, and where the key is not.
+	ExternalKey string `json:"external_key,omitempty"`
 
 	HasCAs bool `json:"-"` // Enforcement is in certificates, so it says nothing about a partner without CAs.
 }
@@ -31,6 +33,9 @@ func OrganisationOf(key [32]byte, enforced time.Time) Organisation {
 func (d Organisation) Render(p *Page) {
 	p.Line("key          %s", d.Key)
 	p.Line("fingerprint  %s", d.Fingerprint)
+	if d.ExternalKey != "" {
+		p.Line("the key is in an HSM or KMS, as %s", d.ExternalKey)
+	}
 	if d.EnforcedAt != (Time{}) {
 		p.Line("unsigned names are refused since %s", d.EnforcedAt)
 	} else if d.HasCAs {

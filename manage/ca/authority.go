@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/internal/signing"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/files"
 )
@@ -17,14 +18,23 @@ var Kinds = []pki.Kind{pki.Client, pki.Peer, pki.Operator}
 // Authorities has a cluster's CAs by their kind.
 type Authorities map[pki.Kind]*pki.Authority
 
-// CreateAuthorities creates the three CAs and the organisation's key, and saves them in dir.
+// CreateAuthorities is [KeyChoice.CreateAuthorities] with keys in files.
 func CreateAuthorities(dir string, cluster [16]byte) (Authorities, error) {
-	if _, err := CreateOrganisation(dir); err != nil {
+	return KeyChoice{}.CreateAuthorities(dir, cluster)
+}
+
+// CreateAuthorities creates the three CAs and the organisation, and saves them in dir.
+func (c KeyChoice) CreateAuthorities(dir string, cluster [16]byte) (Authorities, error) {
+	keys, err := c.obtainAuthorityKeys(nil)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := c.CreateOrganisation(dir); err != nil {
 		return nil, err
 	}
 	all := Authorities{}
 	for _, kind := range Kinds {
-		a, err := pki.CreateAuthority(kind, cluster)
+		a, err := pki.CreateAuthorityWithKey(kind, cluster, keys[kind])
 		if err != nil {
 			return nil, err
 		}
@@ -34,6 +44,15 @@ func CreateAuthorities(dir string, cluster [16]byte) (Authorities, error) {
 		all[kind] = a
 	}
 	return all, nil
+}
+
+// Probe returns an error unless [KeyChoice.CreateAuthorities] would get its keys.
+func (c KeyChoice) Probe() error {
+	_, err := c.obtainAuthorityKeys(nil)
+	if err == nil && c.isOrgKeyExternal() {
+		_, err = c.fetchUnusedKey(OfOrganisation, signing.Ed25519, nil)
+	}
+	return err
 }
 
 // IssueNode issues a key and a certificate for each of a node's three listeners. It writes them, with the CAs'

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/internal/signing"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/manage/tree"
@@ -166,7 +167,9 @@ func (c *Certificate) Renew(ca string, newKey bool, lifetime time.Duration) (*Re
 		}
 	}
 	r := &Renewal{Certificate: Certificate{Files: c.Files, Found: c.Found}, old: c}
-	if r.leaf, err = authority.Renew(c.Certificate, newKey, lifetime); err != nil {
+	if r.leaf, err = authority.Renew(c.Certificate, newKey, lifetime); signing.IsFailure(err) {
+		return nil, err
+	} else if err != nil {
 		return nil, fmt.Errorf("the certificate of %s %w", c.Name.ID, err)
 	}
 	r.Certificate.Certificate, err = pki.ParseCertificate(r.leaf.CertPEM)

@@ -8,6 +8,7 @@
 //     certificate again, and [Register.FindReplacedUnder] finds the keys to revoke after a theft.
 //   - [AddAuthorities], [SwitchAuthorities] and [RetireAuthorities] replace the CAs, in that order.
 //   - The [Organisation] signs names and titles. It keeps them in a register of its own, and former names in a history.
+//   - A [KeyChoice] puts new keys into files or behind the signing program, and [ReadSigningKeys] says where they are.
 //   - [Files] is the copy of the directory that goes into a recovery kit. After a restore,
 //     [Organisation.Reconcile] brings such a copy up to date.
 //

@@ -54,7 +54,7 @@ func (r *Register) explainUnfit(c *Certificate, kind pki.Kind, node string) stri
 
 // readKeyOf returns the private key of a certificate in PEM form.
 func readKeyOf(c *Certificate, path string) ([]byte, error) {
-	if _, err := pki.ReadPrivateKey(path); err != nil { // This refuses devices, huge files and exposed keys.
+	if _, err := pki.ReadSigningKey(path); err != nil { // This refuses devices, huge files and exposed keys.
 		return nil, err
 	}
 	text, err := files.ReadFile(path)

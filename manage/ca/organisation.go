@@ -2,8 +2,8 @@ package ca
 
 import (
 	"cmp"
+	"crypto"
 	"crypto/ed25519"
-	"crypto/rand"
 	"crypto/sha256"
 	"encoding/pem"
 	"errors"
@@ -16,6 +16,7 @@ import (
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/internal/signing"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/wire"
@@ -50,18 +51,20 @@ type Organisation struct {
 	Enforced time.Time // zero while clients accept unsigned names
 
 	dir     string
-	key     ed25519.PrivateKey // nil if it is kept elsewhere
-	parents []string           // the subjects of the titles for wire.OwnName; nil until they are read
-	others  []org.Signer       // whose statements also count, while the key is being replaced
+	key     crypto.Signer // nil if it is kept elsewhere
+	parents []string      // the subjects of the titles for wire.OwnName; nil until they are read
+	others  []org.Signer  // whose statements also count, while the key is being replaced
 
 	titleCounts map[string]int // the register's titles by shelf; nil until they are read
 }
 
-// CreateOrganisation creates an organisation in a directory. If the directory has a key, it uses that.
+// CreateOrganisation is [KeyChoice.CreateOrganisation] with the key in a file.
 func CreateOrganisation(dir string) (*Organisation, error) {
-	if err := durable.MkdirAll(dir, 0o700); err != nil {
-		return nil, err
-	}
+	return KeyChoice{}.CreateOrganisation(dir)
+}
+
+// CreateOrganisation creates an organisation in a directory. If the directory has a key, it uses that.
+func (c KeyChoice) CreateOrganisation(dir string) (*Organisation, error) {
 	o := &Organisation{dir: dir}
 	signed, err := o.Statements()
 	if err != nil {
@@ -80,10 +83,15 @@ func CreateOrganisation(dir string) (*Organisation, error) {
 		}
 		return o, o.savePublicFile()
 	}
-	if o.key, err = ensureOrgKey(filepath.Join(dir, orgKeyFile)); err != nil {
+	path := filepath.Join(dir, orgKeyFile)
+	key, isNew, err := c.obtainOrgKey(path)
+	if err == nil && isNew {
+		err = cmp.Or(durable.MkdirAll(dir, 0o700), pki.CreateKeyFile(path, key))
+	}
+	if err != nil {
 		return nil, err
 	}
-	o.Signer.Key = publicOf(o.key)
+	o.key, o.Signer.Key = key, publicOf(key)
 	if i := slices.IndexFunc(signed, func(s *org.Statement) bool { return s.Signer.Key == o.Signer.Key }); i >= 0 {
 		o.Signer = signed[i].Signer // with its endorsement
 	}
@@ -151,29 +159,16 @@ func withRemedy(err error, remedy string) error {
 	return err
 }
 
-// readOrgKey reads an Ed25519 private key from a file.
-func readOrgKey(path string) (ed25519.PrivateKey, error) {
-	parsed, err := pki.ReadPrivateKey(path)
-	key, ok := parsed.(ed25519.PrivateKey)
-	if err == nil && !ok {
-		err = &pki.FileError{Path: path, Reason: "is not an Ed25519 key"}
+// readOrgKey reads an Ed25519 key from a file. It may be external.
+func readOrgKey(path string) (crypto.Signer, error) {
+	key, err := pki.ReadSigningKey(path)
+	if err == nil && signing.AlgorithmOf(key.Public()) != signing.Ed25519 {
+		return nil, &pki.FileError{Path: path, Reason: "is not an Ed25519 key"}
 	}
 	return key, err
 }
 
-// ensureOrgKey reads the private key in a file. If the file does not exist, it generates a key and saves it there.
-func ensureOrgKey(path string) (ed25519.PrivateKey, error) {
-	if key, err := readOrgKey(path); !errors.Is(err, fs.ErrNotExist) {
-		return key, err
-	}
-	_, key, err := ed25519.GenerateKey(rand.Reader)
-	if err != nil {
-		return nil, err
-	}
-	return key, pki.CreatePrivateKey(path, key)
-}
-
-func publicOf(key ed25519.PrivateKey) [32]byte { return [32]byte(key.Public().(ed25519.PublicKey)) }
+func publicOf(key crypto.Signer) [32]byte { return [32]byte(key.Public().(ed25519.PublicKey)) }
 
 // baseMembership returns what every certificate of the organisation carries: its public key and the time since which it
 // enforces names. The result has no signed name.
@@ -187,8 +182,19 @@ func (o *Organisation) savePublicFile() error {
 	return durable.Replace(filepath.Join(o.dir, orgPublicFile), text)
 }
 
-// CanSign reports whether the private key is here. o may be nil.
+// CanSign reports whether the key is here, as a private key or as an external one. o may be nil.
 func (o *Organisation) CanSign() bool { return o != nil && o.key != nil }
+
+// ProbeKey returns an error if the key is external, and the signing program cannot sign with it. o may be nil.
+func (o *Organisation) ProbeKey() error {
+	if o == nil {
+		return nil
+	}
+	return signing.Probe(o.key)
+}
+
+// ExternalName returns the name that the signing program has for the key, or "" if the key is a file or is not here.
+func (o *Organisation) ExternalName() string { return signing.NameOf(o.key) }
 
 // Enforce makes the certificates that are issued from now on refuse unsigned names.
 func (o *Organisation) Enforce() error {
@@ -198,10 +204,15 @@ func (o *Organisation) Enforce() error {
 	return o.savePublicFile()
 }
 
+// ReplaceOrganisationKey is [KeyChoice.ReplaceOrganisationKey] with the new key in a file.
+func ReplaceOrganisationKey(dir string, lost, again bool) (*Organisation, error) {
+	return KeyChoice{}.ReplaceOrganisationKey(dir, lost, again)
+}
+
 // ReplaceOrganisationKey gives the organisation in a directory a new key, and signs the whole register with it. The old
 // key signs the new one, so that clients follow. With lost, that is not required. Unless again is true, it
 // refuses to replace a successor. After an interruption, call it again.
-func ReplaceOrganisationKey(dir string, lost, again bool) (*Organisation, error) {
+func (c KeyChoice) ReplaceOrganisationKey(dir string, lost, again bool) (*Organisation, error) {
 	o, err := openOrganisation(dir)
 	if o == nil {
 		return nil, err
@@ -217,9 +228,17 @@ func ReplaceOrganisationKey(dir string, lost, again bool) (*Organisation, error)
 	if current, past, err := o.Unconfirmed(); err != nil || len(current)+len(past) > 0 || o.IsFromKit() {
 		return nil, cmp.Or(err, ErrUnconfirmed) // The new key would not sign them, and clients would refuse them.
 	}
+	next, isNew, err := c.obtainSuccessor(o, nextPath)
+	if err != nil {
+		return nil, err
+	}
+	successor, err := o.endorseSuccessor(publicOf(next))
+	if err != nil {
+		return nil, err
+	}
 	o.others = []org.Signer{o.Signer}
-	if begun, err := readOrgKey(nextPath); err == nil {
-		o.others = append(o.others, org.Signer{Key: publicOf(begun)})
+	if !isNew {
+		o.others = append(o.others, org.Signer{Key: publicOf(next)})
 	}
 	if err := o.CompleteHistory(); err != nil {
 		return nil, err
@@ -228,18 +247,10 @@ func ReplaceOrganisationKey(dir string, lost, again bool) (*Organisation, error)
 	if _, err := o.History(); err != nil || unread != nil {
 		return nil, cmp.Or(unread, err)
 	}
-	next, err := ensureOrgKey(nextPath)
-	if err != nil {
-		return nil, err
+	if isNew {
+		err = pki.CreateKeyFile(nextPath, next)
 	}
-	if public := publicOf(next); public != o.Signer.Key {
-		if o.key != nil && publicOf(o.key) == o.Signer.Key {
-			o.Signer = org.Endorse(o.key, public)
-		} else {
-			o.Signer = org.Signer{Key: public}
-		}
-	}
-	o.key = next
+	o.Signer, o.key = successor, next
 	for i := 0; i < len(all) && err == nil; i++ {
 		err = o.signAndRegister(all[i])
 	}
@@ -254,6 +265,32 @@ func ReplaceOrganisationKey(dir string, lost, again bool) (*Organisation, error)
 	}
 	o.others = nil
 	return o, durable.Rename(nextPath, filepath.Join(dir, orgKeyFile))
+}
+
+// obtainSuccessor returns the key of an interrupted replacement, or else a new one, which the caller must save.
+func (c KeyChoice) obtainSuccessor(o *Organisation, path string) (next crypto.Signer, isNew bool, err error) {
+	next, isNew, err = c.obtainOrgKey(path)
+	switch {
+	case err != nil:
+		return nil, false, err
+	case isNew && o.Signer.SpeaksFor(publicOf(next)):
+		return nil, false, newUsedKeyError(signing.NameOf(next), "a present or former key of the organisation")
+	case !c.matchesOrgKey(next):
+		return nil, false, &Error{Kind: Refused, Message: "a replacement by another key was interrupted",
+			Hint: "finish that replacement first: sealmq org init --replace --yes"}
+	}
+	return next, isNew, signing.Probe(next)
+}
+
+// endorseSuccessor returns the signer for the organisation's next key. The present key signs it, unless that is lost.
+func (o *Organisation) endorseSuccessor(next [32]byte) (org.Signer, error) {
+	switch {
+	case next == o.Signer.Key: // An interrupted replacement has come this far.
+		return o.Signer, nil
+	case o.key != nil && publicOf(o.key) == o.Signer.Key:
+		return org.Endorse(o.key, next)
+	}
+	return org.Signer{Key: next}, nil
 }
 
 // statementFileOf returns the path that a signed name or title has in the register.
@@ -577,6 +614,9 @@ func (o *Organisation) PrepareAuthority(a *pki.Authority, name string, key [32]b
 	if o == nil {
 		return a, nil
 	}
+	if err := a.ProbeKey(); err != nil { // Otherwise the name would be signed for a key that gets no certificate.
+		return nil, err
+	}
 	m := o.baseMembership()
 	signed, err := o.Name(name)
 	if err == nil {
@@ -602,6 +642,9 @@ func (o *Organisation) authorityForRenewal(a *pki.Authority, c *Certificate, lif
 	had, _ := org.MembershipOf(c.X509())
 	if o == nil || c.Name.Role != pki.Service || o.isBehind(had) {
 		return a, nil // The renewal keeps what the certificate has.
+	}
+	if err := a.ProbeKey(); err != nil { // Otherwise the name would be renewed without its certificate.
+		return nil, err
 	}
 	signed, err := o.Name(c.Name.ID)
 	waits := false

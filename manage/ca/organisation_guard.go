@@ -56,7 +56,7 @@ func (r *Register) CheckCreation() error {
 }
 
 // PrepareIssue returns the organisation for the certificate of a new service, which may be nil. It makes sure that this
-// certificate gets no weaker rules than the others have.
+// certificate gets no weaker rules than the others have, and that it can be signed.
 func (r *Register) PrepareIssue() (*Organisation, error) {
 	o, err := OpenOrganisation(r.ca)
 	switch {
@@ -64,6 +64,9 @@ func (r *Register) PrepareIssue() (*Organisation, error) {
 		return nil, err
 	case o == nil && r.findMembership() != nil:
 		return nil, newMissingOrganisationError(r.ca)
+	}
+	if err := ProbeKeys(r.ca, SigningKey.VouchesForServices); err != nil {
+		return nil, err
 	}
 	return o, o.KeepEnforcing(r)
 }

@@ -67,7 +67,8 @@ func TestInterruptedReplacementGoesOn(t *testing.T) {
 	for _, lost := range []bool{false, true} {
 		o, _ := newOrganisation(t)
 		orPanic(o.SignTitle("shop", "late", 0))
-		next := &Organisation{dir: t.TempDir(), key: orPanic(ensureOrgKey(filepath.Join(o.dir, orgNextKeyFile)))}
+		next := &Organisation{dir: t.TempDir(), key: orPanic(CreateOrganisation(t.TempDir())).key}
+		orPanic(0, pki.CreateKeyFile(filepath.Join(o.dir, orgNextKeyFile), next.key))
 		next.Signer.Key = publicOf(next.key)
 		early := orPanic(next.SignTitle("shop", "early", 0))
 		orPanic(0, writeStatement(o.statementFileOf(early), early))

@@ -1,8 +1,10 @@
 package ca
 
 import (
+	"crypto"
 	"errors"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/sealmq/sealmq/internal/pki"
@@ -14,15 +16,36 @@ import (
 // The steps of a succession go on where an earlier attempt was interrupted: each leaves out the authorities for which
 // it is done.
 
+// AddAuthorities is [KeyChoice.AddAuthorities] with keys in files.
+func AddAuthorities(ca string) error { return KeyChoice{}.AddAuthorities(ca) }
+
 // AddAuthorities creates a successor for each CA in a directory, and makes the nodes of its tree trust the successors.
-func AddAuthorities(ca string) error {
-	return runSuccessionStep(ca, pki.AddSuccessor,
+func (c KeyChoice) AddAuthorities(ca string) error {
+	obtainKeys := sync.OnceValues(func() (map[pki.Kind]crypto.Signer, error) {
+		present, _ := ReadSigningKeys(ca) // The step has read those of the CAs.
+		if err := c.checkStaysExternal(present.Select(SigningKey.IsOfCA)); err != nil {
+			return nil, err
+		}
+		return c.obtainAuthorityKeys(present.Select(SigningKey.IssuesCertificates))
+	})
+	addSuccessor := func(ca string, kind pki.Kind) error {
+		keys, err := obtainKeys()
+		if err != nil {
+			return err
+		}
+		return pki.AddSuccessor(ca, kind, keys[kind])
+	}
+	return runSuccessionStep(ca, addSuccessor,
 		func(all []pki.AuthorityInfo) (bool, string) { return len(all) == 1, "" },
 		"the CAs already have successors")
 }
 
-// SwitchAuthorities makes the successors the signing CAs.
+// SwitchAuthorities makes the successors the signing CAs. That deletes the former keys, so all successors must be able
+// to sign.
 func SwitchAuthorities(ca string) error {
+	if err := ProbeKeys(ca, func(k SigningKey) bool { return k.IsOfCA() && k.IsNext }); err != nil {
+		return err
+	}
 	return runSuccessionStep(ca, pki.Succeed, func(all []pki.AuthorityInfo) (bool, string) {
 		if len(all) == 1 {
 			return false, "has no successor yet; first run: sealmq authority new"

@@ -50,7 +50,7 @@ func TestInterruptedSuccessionReachesAllTrustFiles(t *testing.T) {
 	orPanic(0, os.MkdirAll(tlsDir, 0o700))
 	orPanic(0, all.IssueNode(caDir, tlsDir, "n1", nil))
 	orPanic(0, tree.WriteTrustFiles(dir))
-	orPanic(0, pki.AddSuccessor(caDir, pki.Client)) // The first attempt ended after one CA.
+	orPanic(0, pki.AddSuccessor(caDir, pki.Client, orPanic(pki.GenerateKey()))) // The first attempt ended after one CA.
 
 	orPanic(0, AddAuthorities(caDir))
 	for _, kind := range Kinds {

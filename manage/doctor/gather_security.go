@@ -25,6 +25,9 @@ type Security struct {
 
 	// Issued has the principals to which the CAs on this machine have issued a certificate, and when they did.
 	Issued map[string]time.Time
+	// SigningKeys are the keys in the cluster's CA directory. It is nil if that is not on this machine.
+	SigningKeys []SigningKey
+	SoughtKeys  bool // if SigningKeys is nil, a finding says so
 }
 
 // levelPeople is the feature level from which a cluster has accounts and signed names.

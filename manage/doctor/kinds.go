@@ -145,6 +145,8 @@ var (
 	grantUnused         = kind(Note, "grant_unused", "a grant is for a service that has no known certificate")
 	nameUnknown         = kind(Note, "name_unknown", "a title or a quota is for a name that no known service has")
 	ownersOverlap       = kind(Note, "owners_overlap", "grants let several services create the same mailboxes")
+	signingKeysInFiles  = kind(Note, "signing_keys_in_files", "keys that can speak for every service are files")
+	signingKeysExternal = kind(Note, "signing_keys_external", "keys are in an HSM or KMS")
 	namesInLog          = kind(Note, "names_in_log", "a node's log has the names of mailboxes and services")
 	notChecked          = kind(Note, "not_checked", "a check was skipped")
 )

@@ -77,6 +77,7 @@ func (d *diagnosis) checkSecurity() {
 	} else {
 		d.add(securityUnchecked, "permissions", "the cluster was not asked for them").advise(again)
 	}
+	d.checkSigningKeys(d.Security)
 	if d.Status == nil {
 		d.add(securityUnchecked, "nodes", "the cluster has not reported its nodes").advise(again)
 		return

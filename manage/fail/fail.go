@@ -14,6 +14,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/internal/advice"
 	"github.com/sealmq/sealmq/internal/nodeerr"
+	"github.com/sealmq/sealmq/internal/signing"
 	"github.com/sealmq/sealmq/manage/ca"
 )
 
@@ -150,6 +151,7 @@ func Explain(err error) Problem {
 		changed *client.KeyChangedError
 		noCA    *ca.NoAuthorityError
 		renew   *ca.Error
+		signer  *signing.Error
 	)
 	switch {
 	case errors.As(err, &own):
@@ -157,6 +159,9 @@ func Explain(err error) Problem {
 		if errors.As(err, &remote) {
 			p.Outcome, p.Retryable = remote.Outcome.String(), remote.Retryable
 		}
+	case errors.As(err, &signer):
+		p.Exit, p.Code, p.Hint = classifySigning(signer)
+		p.Retryable = signer.Fault == signing.Failed
 	case errors.As(err, &noCA):
 		p.Exit, p.Code = ExitNotFound, "not_found"
 		p.Hint = "pass the CA directory that `sealmq init` created: --ca DIR\n" +
@@ -229,6 +234,21 @@ func classifyRenewal(e *ca.Error) (exit int, code string) {
 		return ExitDenied, e.Code.String()
 	}
 	return ExitUsage, "usage"
+}
+
+// classifySigning returns the exit code, the error code and the hint for a failure of the signing program. The keys are
+// probably intact, so no hint mentions new ones.
+func classifySigning(e *signing.Error) (exit int, code, hint string) {
+	const manual = ". See docs/operating/hsm.md"
+	switch e.Fault {
+	case signing.Missing:
+		return ExitUsage, "config", "set " + signing.Variable + " to the path of the signing program" + manual
+	case signing.Wrong:
+		return ExitIntegrity, "authorities",
+			"check that the program uses the right HSM or KMS, and the right key in it" + manual
+	}
+	return ExitUnreachable, "unreachable",
+		"check the program's access to the HSM or KMS, and run the command again" + manual
 }
 
 // FileReason returns the reason of a file error, without the path if the reason is a common one.

@@ -10,6 +10,7 @@ import (
 	"github.com/sealmq/sealmq/internal/lineage"
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/internal/signing"
 	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/renewal"
 )
@@ -44,6 +45,8 @@ func (s Successor) Sign(ctx context.Context) {
 		err := s.signAndUpload(ctx, former.Until.Sub(former.Issued))
 		if err == nil {
 			return
+		} else if signing.IsFailure(err) {
+			s.Say("%v", err)
 		}
 	}
 	s.Say("the old key stays signed until you replace it, where the organisation's key is: sealmq org sign %s %x",

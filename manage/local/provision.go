@@ -40,6 +40,8 @@ type Options struct {
 	ClassicalClients bool
 	// EnforceNames makes the certificates of services refuse names that the organisation has not signed.
 	EnforceNames bool
+	// Keys says where the keys of new CAs and of a new organisation are kept.
+	Keys ca.KeyChoice
 	// OperatorListener makes each node serve metrics and probes, at the port that the [TargetsFile] names.
 	OperatorListener bool
 	// Unformatted skips creating the data directories, which the nodes then create when they start.
@@ -247,7 +249,7 @@ func (o Options) ApplyEnforcement(dir string) error {
 
 // makeTree creates the CAs and the files of all nodes in dir, and then calls o.Complete.
 func makeTree(o Options, dir string, cluster [16]byte) error {
-	all, err := ca.CreateAuthorities(tree.CADir(dir), cluster)
+	all, err := o.Keys.CreateAuthorities(tree.CADir(dir), cluster)
 	if err != nil {
 		return err
 	}

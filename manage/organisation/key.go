@@ -22,12 +22,18 @@ func (o *Operator) Create(ctx context.Context, dirIsNamed bool) (*ca.Organisatio
 		return nil, fail.NotFound("run this where the CAs are, or pass their directory with --ca DIR",
 			"there are no CAs in %s", o.Dir)
 	}
+	if err := ca.ProbeKeys(o.Dir, ca.AnyKey); err != nil {
+		return nil, err
+	}
 	found, err := ca.OpenOrganisation(o.Dir)
 	if found == nil && (err == nil || errors.Is(err, ca.ErrNoOrgRules)) {
 		found, err = o.createKey(ctx, err != nil)
 	}
 	if err != nil {
 		return nil, err
+	}
+	if !o.Keys.MatchesOrganisation(found) {
+		return nil, fail.Exists("the organisation already has another key", "to replace it, add --replace")
 	}
 	return found, o.putKeyIntoUse(ctx, found, false)
 }
@@ -36,7 +42,7 @@ func (o *Operator) Create(ctx context.Context, dirIsNamed bool) (*ca.Organisatio
 // missing.
 func (o *Operator) createKey(ctx context.Context, hasFiles bool) (*ca.Organisation, error) {
 	if !ca.HasAuthorities(o.Dir) {
-		return ca.CreateOrganisation(o.Dir)
+		return o.Keys.CreateOrganisation(o.Dir)
 	}
 	if err := ca.OpenRegister(o.Dir).CheckCreation(); err != nil {
 		return nil, fail.Usage("%v", err)
@@ -47,18 +53,21 @@ func (o *Operator) createKey(ctx context.Context, hasFiles bool) (*ca.Organisati
 			return nil, fail.Usage("the cluster already has an organisation. %s", ca.CopyOrganisation)
 		}
 	}
-	return ca.CreateOrganisation(o.Dir)
+	return o.Keys.CreateOrganisation(o.Dir)
 }
 
 // ReplaceKey gives the organisation a new key, and renews all certificates so that they name it. For lost and again,
-// see [ca.ReplaceOrganisationKey].
+// see [ca.KeyChoice.ReplaceOrganisationKey].
 func (o *Operator) ReplaceKey(ctx context.Context, lost, again bool) (*ca.Organisation, error) {
+	if err := ca.ProbeKeys(o.Dir, ca.SigningKey.IsOfCA); err != nil { // The renewals that follow need them.
+		return nil, err
+	}
 	if lost {
 		if err := ca.OpenRegister(o.Dir).RecallOrganisation(); err != nil {
 			return nil, err
 		}
 	}
-	found, err := ca.ReplaceOrganisationKey(o.Dir, lost, again)
+	found, err := o.Keys.ReplaceOrganisationKey(o.Dir, lost, again)
 	switch {
 	case errors.Is(err, ca.ErrNoOrgKey):
 		return nil, fail.NotFound("run the command where the key is. If it is lost, add --lost", "%v", err)
@@ -127,6 +136,9 @@ func (o *Operator) Enforce(ctx context.Context, found *ca.Organisation, force, c
 		if !confirmed {
 			return fail.Usage("enforcement cannot be turned off by a renewal: add --yes to confirm")
 		}
+	}
+	if err := ca.ProbeKeys(o.Dir, ca.AnyKey); err != nil {
+		return err
 	}
 	if err := found.Enforce(); err != nil {
 		return err

@@ -21,8 +21,9 @@ import (
 
 // Operator manages the organisation in a directory.
 type Operator struct {
-	Dir     string // has the organisation's files, and usually the CAs
-	Offline bool   // only write local files
+	Dir     string       // has the organisation's files, and usually the CAs
+	Offline bool         // only write local files
+	Keys    ca.KeyChoice // where a new key is kept
 
 	Say  func(format string, args ...any) // reports something that the operator should know
 	Warn func(text string)                // is like Say, even if the operator has asked for quiet

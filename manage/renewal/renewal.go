@@ -23,6 +23,7 @@ import (
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/internal/signing"
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/internal/sys/shell"
 	"github.com/sealmq/sealmq/manage/ca"
@@ -151,6 +152,11 @@ func (r *Renewal) checkHandedOver() error {
 func (r *Renewal) Run(ctx context.Context, args []string) (_ *Report, err error) {
 	if _, err := files.Stat(pki.KeyFile(r.CA, pki.Client)); err != nil {
 		return nil, ca.NoAuthority(r.CA, pki.Service, err)
+	}
+	if len(args) == 0 { // Months may pass before a key is needed, so every routine run tries them all.
+		if err := ca.ProbeKeys(r.CA, ca.AnyKey); err != nil {
+			return nil, err
+		}
 	}
 	r.register = ca.OpenRegister(r.CA)
 	if r.signer, err = ca.OpenOrganisation(r.CA); err != nil {
@@ -287,14 +293,14 @@ func (r *Renewal) loadSurvey(ctx context.Context, args []string) (err error) {
 }
 
 // renewAll renews or retires certificates, and records each outcome in the report. It returns an item for each one that
-// has succeeded, is temporary or needs confirmation. It stops if the cluster is unreachable.
+// has succeeded, is temporary or needs confirmation. It stops if the cluster or the signing program fails.
 func (r *Renewal) renewAll(ctx context.Context, wanted []*ca.Certificate, named bool) (items []Item) {
 	for _, c := range wanted {
 		item, err := r.renewCertificate(ctx, c, named)
 		r.report.addOutcome(strings.Join(append([]string{c.Name.Principal()}, c.Files...), " "), err)
 		if err == nil || item.Unconfirmed || item.Temporary {
 			items = append(items, item)
-		} else if errors.Is(err, errUnreachable) {
+		} else if errors.Is(err, errUnreachable) || signing.IsFailure(err) {
 			return items // the others would fail, too
 		}
 	}

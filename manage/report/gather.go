@@ -31,6 +31,8 @@ type Files struct {
 	// Issued has the time of the newest certificate of each principal, from the register beside the CAs. It is nil
 	// without a register. The cluster knows a certificate only once it has been used.
 	Issued map[string]time.Time
+	// SigningKeys are the keys in the CA directory. It is nil if that cannot be read.
+	SigningKeys []doctor.SigningKey
 }
 
 // Gather reads a cluster. It fails only if no node responds, if the client has no role, or if ctx ends.
@@ -44,7 +46,7 @@ func Gather(ctx context.Context, e ops.Env, c *client.Client, files Files) (*Rep
 		}
 	}
 	f := doctor.NewFacts()
-	f.Security = &doctor.Security{}
+	f.Security = &doctor.Security{SigningKeys: files.SigningKeys}
 	request, cancel := context.WithTimeout(ctx, e.Timeout)
 	f.AskCluster(request, c)
 	cancel()
@@ -94,6 +96,7 @@ func newReportFromFacts(f *doctor.Facts) *Report {
 		Unchecked: map[string]string{}, Findings: api.FindingsOf(doctor.WithoutMailboxes(doctor.Diagnose(f))),
 		Principals: []Principal{}, Grants: []Grant{}, Blocks: []Block{}, Addresses: []AddressRule{},
 		People: []Person{}, Retention: []Retention{}, Health: string(f.Status.Health),
+		SigningKeys: f.Security.SigningKeys,
 	}
 	for _, n := range f.Status.Nodes {
 		r.Nodes = append(r.Nodes, nodeOf(n, f.Keys))

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/manage/api"
+	"github.com/sealmq/sealmq/manage/doctor"
 )
 
 // kind and version identify the JSON form. A later version may add members, but never changes one.
@@ -44,6 +45,8 @@ type Report struct {
 	Unchecked map[string]string `json:"unchecked"` // by part: why it is missing or incomplete
 	Findings  []api.Finding     `json:"findings"`
 	Nodes     []Node            `json:"nodes"`
+	// SigningKeys says where the keys of the CAs and the organisation are. It is nil without the CA directory.
+	SigningKeys []doctor.SigningKey `json:"signing_keys"`
 
 	Principals []Principal   `json:"principals"`
 	Grants     []Grant       `json:"grants"`

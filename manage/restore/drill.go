@@ -24,6 +24,9 @@ func (j *Job) Drill(ctx context.Context, show func(*Result) error) error {
 	if err := j.checkAuthorities(ctx, from.Backup); err != nil {
 		return err
 	}
+	if err := j.probeAllKeys(); err != nil {
+		return err
+	}
 	result, err := j.rehearse(ctx, from)
 	if err == nil {
 		err = show(result)
@@ -35,6 +38,7 @@ func (j *Job) Drill(ctx context.Context, show func(*Result) error) error {
 		j.Say("a restore also needs the cluster's CAs: check your copy of them with --kit or --ca")
 	} else if j.Kit != nil {
 		j.Say(NeverInKit)
+		j.adviseOnExternalKeys(j.held.files)
 		if _, err := j.chooseNodesAndWarn(j.Kit, from.Backup); err != nil {
 			j.Warn("warning: a restore needs --member, because " + err.Error())
 		}
@@ -60,6 +64,9 @@ func (j *Job) Preview(ctx context.Context) (*Result, error) {
 		return nil, err
 	}
 	if err := j.checkAuthorities(ctx, from.Backup); err != nil {
+		return nil, err
+	}
+	if err := j.probeKeysForRestore(); err != nil {
 		return nil, err
 	}
 	if newer := j.DescribeNewerSigner(); newer != "" {

@@ -66,6 +66,7 @@ func (k *KitWriter) Write(ctx context.Context) (api.BackupKit, error) {
 		return d, err
 	}
 	k.registerKit(ctx, kit)
+	k.adviseOnExternalKeys(kit.CA)
 	needed, err := k.askNeededKeys(ctx)
 	if err != nil {
 		k.Warn(fmt.Sprintf("warning: could not ask the cluster which keys it needs; a drill will tell: %v", err))

@@ -42,6 +42,12 @@ func (j *Job) Restore(ctx context.Context, t Target) (*Result, error) {
 	if err := j.checkAuthorities(ctx, from.Backup); err != nil {
 		return nil, err
 	}
+	if err := j.probeKeysForRestore(); err != nil {
+		return nil, err
+	}
+	if j.NewCA && j.Kit != nil && t.Keys.External == "" && listExternalKeys(j.Kit.CA) != nil {
+		j.Warn("warning: the kit's keys are in an HSM or KMS, but without --external-keys the new ones are files")
+	}
 	// A kit alone always needs a confirmation, so that cannot also stand for this.
 	if newer := j.DescribeNewerSigner(); newer != "" && !t.SignerChosen && j.Kit != nil {
 		return nil, j.newOutdatedKitError(newer, newerSignerHint+"\nto restore the older backup anyway, add --signer "+

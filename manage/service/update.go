@@ -192,7 +192,8 @@ func (u Update) revokeReplaced(ctx context.Context, ca string, operator *client.
 	}
 }
 
-// findIssued returns the newest certificate that the CAs have issued for the file's key, unless that is retired.
+// findIssued returns the newest certificate that the CAs have issued for the file's key, unless that is retired. It
+// fails if the keys that an update may need cannot sign.
 func (u Update) findIssued(caDir string) (*ca.Certificate, error) {
 	own, err := readPublicKeys(u.Parts)
 	if err != nil {
@@ -211,7 +212,7 @@ func (u Update) findIssued(caDir string) (*ca.Certificate, error) {
 		return nil, fail.Usage("the certificate in %s was retired or replaced: use the newest copy of the file",
 			u.out.Path)
 	}
-	return issued, nil
+	return issued, ca.ProbeKeys(caDir, ca.SigningKey.VouchesForServices)
 }
 
 // saveWithIssued saves the file with a certificate, the present CAs and the present nodes.

@@ -95,7 +95,7 @@ func TestSocketsComeFromPackageNetwork(t *testing.T) {
 var realFiles = map[string][]string{
 	"client/context.go":                      {"Readlink"},                       // Only real files are links.
 	"internal/export/spool.go":               {"CreateTemp", "Remove", "Remove"}, // the system's temporary directory
-	"internal/atrest/root_program.go":        {"Stat"},                           // a program to execute
+	"internal/sys/external/program.go":       {"Stat"},                           // a program to execute
 	"internal/backup/destination/files.go":   {"OpenFile", "Stat"},               // S3 credentials, possibly a pipe
 	"internal/backup/destination/profile.go": {"Stat"},                           // the AWS configuration
 	"internal/sys/durable/durable.go":        {"Lchown"},                         // Only real files have owners.

@@ -51,6 +51,7 @@ func TestRenewalKeepsTheOrganisation(t *testing.T) {
 	own, since := org.Signer{Key: [32]byte(public)}, now.Add(-time.Hour)
 	old := ca.IssueFor("svc/alice", since, now.Add(time.Minute), (&org.Membership{Signer: own, Enforced: since}).Unit())
 	tr := trusting(ca, FixedCertificate(&old))
+	successor, _ := org.Endorse(private, [32]byte{2})
 	for _, tt := range []struct {
 		what string
 		next *org.Membership
@@ -61,7 +62,7 @@ func TestRenewalKeepsTheOrganisation(t *testing.T) {
 		{"no enforcement", &org.Membership{Signer: own}, false},
 		{"a later enforcement", &org.Membership{Signer: own, Enforced: now}, false},
 		{"the same rules", &org.Membership{Signer: own, Enforced: since}, true},
-		{"the key's successor", &org.Membership{Signer: org.Endorse(private, [32]byte{2}), Enforced: since}, true},
+		{"the key's successor", &org.Membership{Signer: successor, Enforced: since}, true},
 	} {
 		var units []string
 		if tt.next != nil {

@@ -22,7 +22,7 @@ type Commands = map[string]func(ts *testscript.TestScript, neg bool, args []stri
 func RunScripts(t *testing.T, p testscript.Params) {
 	commands := Commands{
 		"await": await, "exits": exits, "field": field, "reload": reload, "signal": signalTo, "timesout": timesOut,
-		"until": until, "capture": capture,
+		"until": until, "capture": capture, "printed": printed,
 	}
 	maps.Copy(commands, p.Cmds)
 	setup, condition := p.Setup, p.Condition

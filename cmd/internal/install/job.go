@@ -12,6 +12,7 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/internal/signing"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/manage/bundle"
 	"github.com/sealmq/sealmq/manage/ca"
@@ -63,7 +64,7 @@ func (j *Job) Install() (err error) {
 	case "prune":
 		err = j.addDestination()
 	case "renew":
-		err = j.checkTree()
+		err = cmp.Or(j.checkTree(), j.checkSigner())
 	}
 	if err == nil && j.Environment != nil {
 		err = j.writeFile("env", j.Environment, 0o600)
@@ -197,3 +198,19 @@ func (j *Job) checkTree() error {
 	}
 	return nil
 }
+
+// checkSigner returns an error if keys are external, and the unit would not know the signing program.
+func (j *Job) checkSigner() error {
+	keys, _ := ca.ReadSigningKeys(j.CA) // The job reports a damaged file.
+	variables := j.Environment
+	if variables == nil {
+		variables, _ = os.ReadFile(j.path("env"))
+	}
+	if keys.ListExternalNames() == nil || signerLine.Match(variables) {
+		return nil
+	}
+	return fail.WithHint(fail.Usage("the keys are in an HSM or KMS, but the job has no %s", signing.Variable),
+		"pass a file with the variables of the signing program: --env FILE")
+}
+
+var signerLine = regexp.MustCompile(`(?m)^` + signing.Variable + `=.`)

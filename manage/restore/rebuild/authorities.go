@@ -24,7 +24,7 @@ func (o *RestoreOptions) installAuthorities(cluster [16]byte) (ca.Authorities, e
 	case o.CAFiles != nil:
 		err = o.CAFiles.WriteDir(tree.CADir(o.Dir))
 	default:
-		return ca.CreateAuthorities(tree.CADir(o.Dir), cluster)
+		return o.Keys.CreateAuthorities(tree.CADir(o.Dir), cluster)
 	}
 	if err != nil {
 		return nil, err

@@ -110,6 +110,8 @@ func (o *RestoreOptions) checkPreconditions(ctx context.Context) error {
 		if _, err := o.CAFiles.Authorities(o.From.Backup.Series.Cluster); err != nil {
 			return err
 		}
+	} else if err := o.Keys.Probe(); err != nil {
+		return err
 	}
 	for _, m := range o.Members {
 		if isListening(ctx, m.Client) {

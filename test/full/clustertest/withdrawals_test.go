@@ -2,7 +2,6 @@ package clustertest
 
 import (
 	"bytes"
-	"crypto/ed25519"
 	"fmt"
 	"slices"
 	"testing"
@@ -25,7 +24,7 @@ func testWithdrawalLasts(t *testing.T) {
 	fast := *title // A clock was ahead.
 	fast.Resource, fast.Since = "fast", title.Since.AddDate(0, 6, 0)
 	fast.Issued = fast.Since
-	Check(t, fast.Sign(Try(pki.ReadPrivateKey(dir+"/org.key")).In(t).(ed25519.PrivateKey)))
+	Check(t, fast.Sign(Try(pki.ReadSigningKey(dir+"/org.key")).In(t)))
 	Check(t, admin.New(s.Admin).PutStatements(ctx, ca.Encode(&fast)))
 	s.BackUp()
 	Check(t, admin.New(s.Admin).FinishUpgrade(ctx))

@@ -68,6 +68,9 @@ their hosts yourself, and give the cluster the renewed titles with "sealmq org u
 offline run uses the list of blocks from an earlier run, so it restores the access of
 anyone who has been blocked since then.
 
+If the keys are in an HSM or KMS, a run without arguments first signs once with each, and
+fails if it cannot.
+
 After a theft, first revoke the stolen certificate with "sealmq block". Then use
 --new-keys, which also generates a new private key and retires the old one.`
 
@@ -152,6 +155,9 @@ Nodes load new files within a minute, and services load them when they next conn
 The last step refuses, and names them, while services still use old certificates.
 Blocked and retired certificates are not renewed and do not delay it.
 
+"authority new --external-keys NAME" moves the CAs into an HSM or KMS, which the program in
+$SEALMQ_SIGNER reaches. See docs/operating/hsm.md.
+
 Each step makes the recovery kit and every other copy of ca/ outdated. Replace them.`
 
 // NewAuthorityCommand returns the command "sealmq authority". restore is its subcommand that reads a recovery kit.
@@ -162,8 +168,12 @@ func NewAuthorityCommand(a *cli.App, restore *cobra.Command) *cobra.Command {
 	finish.Flags().BoolVar(&s.offline, "offline", false,
 		"do not check that the nodes have their new certificates")
 	finish.Flags().BoolVar(&s.force, "force", false, "finish even if services still use certificates from the old CAs")
+	var keys ca.KeyChoice
+	create := s.step("new", "Create new CAs, without signing with them yet", "",
+		func(caDir string) error { return keys.AddAuthorities(caDir) })
+	cli.AddSuccessorKeyFlags(create, &keys, "NAME-client, -peer and -operator")
 	c := cli.Group("authority", "Rotate the certificate authorities (CAs) of a cluster", authorityHelp, s.list(),
-		s.step("new", "Create new CAs, without signing with them yet", "", ca.AddAuthorities),
+		create,
 		s.step("switch", "Start signing certificates with the new CAs",
 			"after this step, nodes and clients that do not have the new certificate files from ca/ cannot connect",
 			ca.SwitchAuthorities),
@@ -201,8 +211,9 @@ func (s *succession) show(caDir string) error {
 			return ca.NoAuthority(caDir, pki.Service, err)
 		}
 		for _, a := range all {
-			d.Items = append(d.Items,
-				api.AuthorityItem{Authority: string(a.Kind), State: string(a.State), Until: api.Time(a.Until)})
+			d.Items = append(d.Items, api.AuthorityItem{
+				Authority: string(a.Kind), State: string(a.State), Until: api.Time(a.Until), ExternalKey: a.ExternalKey,
+			})
 		}
 	}
 	return s.Out.Document(d)

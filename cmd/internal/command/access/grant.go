@@ -70,6 +70,11 @@ func newGrantAdd(a *cli.App) *cobra.Command {
 			if err := signerHere(a).CheckTitle(args[0], args[2]); err != nil {
 				return fail.Signing(err)
 			}
+			if org.CreatesMailboxes(actions) {
+				if err := signerHere(a).ProbeKey(); err != nil {
+					return err
+				}
+			}
 			limits, err := parseLimits(rate, bytes)
 			if err != nil {
 				return err

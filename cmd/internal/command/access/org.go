@@ -39,7 +39,9 @@ A partner that has no CAs creates its own organisation with --ca DIR, where DIR 
 --replace creates a new key, signs everything again, and renews the certificates. The old
 key signs the new one, so clients follow automatically. They can follow only one
 replacement, so each further one needs --again. If the old key is lost, add --lost. Clients
-then refuse the renewals, and you must copy each certificate to its host.`
+then refuse the renewals, and you must copy each certificate to its host.
+
+With --external-keys, the new key is in an HSM or KMS. See docs/operating/hsm.md.`
 
 const orgEnforceHelp = `Renews the certificates of all services so that they refuse senders and mailbox owners
 that the organisation has not signed. The command first checks that every service is signed
@@ -142,12 +144,14 @@ func (o *orgCommand) init() *cobra.Command {
 	c.Flags().BoolVar(&replace, "replace", false, "replace the organisation's key")
 	c.Flags().BoolVar(&lost, "lost", false, "with --replace: the old key is lost, and cannot sign the new one")
 	c.Flags().BoolVar(&again, "again", false, "with --replace: all clients have followed the last replacement")
+	cli.AddSuccessorKeyFlags(c, &o.operator.Keys, "NAME-org")
 	return o.offlineFlag(c)
 }
 
 func (o *orgCommand) describe(found *ca.Organisation) api.Organisation {
 	d := api.OrganisationOf(found.Signer.Key, found.Enforced)
 	d.HasCAs = ca.HasAuthorities(o.operator.Dir)
+	d.ExternalKey = found.ExternalName()
 	return d
 }
 

@@ -19,6 +19,9 @@ are beside the CAs, and warns if the cluster needs one that is not.
 Besides the kit, a restore needs only an operator's backup key and the storage
 credentials. Run this command as an operator on the host that has the CAs.
 
+Of a key in an HSM or KMS, the kit has only the name. A restore then also needs the
+signing program.
+
 The kit is encrypted with its own passphrase. Keep it off-site, and never on a node or
 at the destination. The cluster records only a digest of the kit and its creation time.
 

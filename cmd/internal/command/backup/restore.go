@@ -121,6 +121,9 @@ func newRestore(a *cli.App) *cobra.Command {
 		if tree.EnforceNames && !r.job.NewCA {
 			return fail.Usage("--enforce-names requires --new-ca. With the old CAs, names stay enforced if they were")
 		}
+		if tree.Keys.External != "" && !r.job.NewCA {
+			return fail.Usage("--external-keys requires --new-ca. The old CAs keep their keys where they are")
+		}
 		if dry {
 			return nil
 		}
@@ -131,6 +134,7 @@ func newRestore(a *cli.App) *cobra.Command {
 		}
 		return tree.Check(c)
 	}
+	cli.AddKeyFlags(c, &tree.Keys)
 	return readsBackups(a, c, true, func(ctx context.Context, o *restore.Source) error {
 		if err := r.prepareJob(o); err != nil {
 			return err

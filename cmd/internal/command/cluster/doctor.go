@@ -81,7 +81,7 @@ func (e *examination) run(ctx context.Context) error {
 	}
 	facts := doctor.NewFacts()
 	if e.security {
-		facts.Security = &doctor.Security{}
+		facts.Security = &doctor.Security{SoughtKeys: true}
 	}
 	web, err := e.lookAtWebSettings(facts)
 	if err != nil {
@@ -133,6 +133,7 @@ func (e *examination) lookAtCluster(ctx context.Context, f *doctor.Facts) error 
 		f.AskCluster(ctx, c)
 		if f.Security != nil {
 			f.Security.Issued = e.Access(c).Issued()
+			f.Security.SigningKeys = findSigningKeys(e.App, "", c.Cluster())
 		}
 		if file.HasCredentials() {
 			if leaf, _ := c.FetchCertificate(ctx); leaf != nil {

@@ -118,7 +118,8 @@ func createReport(ctx context.Context, a *cli.App, dir report.Directory, previou
 		if err != nil {
 			return err
 		}
-		r, err := report.Gather(ctx, a.Env(), c, report.Files{Previous: previous, Issued: issued})
+		files := report.Files{Previous: previous, Issued: issued, SigningKeys: findSigningKeys(a, ca, c.Cluster())}
+		r, err := report.Gather(ctx, a.Env(), c, files)
 		if err != nil {
 			return err
 		}

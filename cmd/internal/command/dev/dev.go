@@ -430,6 +430,7 @@ func NewInitCommand(a *cli.App) *cobra.Command {
 	hosts.Add(c)
 	c.Flags().BoolVar(&o.EnforceNames, "enforce-names", false,
 		"make clients refuse names that the organisation has not signed; see sealmq org")
+	cli.AddKeyFlags(c, &o.Keys)
 	c.Flags().BoolVar(&o.ClassicalClients, "classical-clients", false,
 		"admit clients without ML-KEM in TLS, such as Node.js 20; message bodies are still sealed with ML-KEM")
 	return c

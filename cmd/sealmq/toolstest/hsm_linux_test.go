@@ -1,0 +1,36 @@
+package toolstest
+
+import (
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/sealmq/sealmq/test/testkit"
+)
+
+// TestRenewJobUsesTheSigningProgram installs the job of docs/operating/hsm.md, which runs as a user of its own.
+func TestRenewJobUsesTheSigningProgram(t *testing.T) {
+	testkit.NeedRoot(t)
+	testkit.NeedPrograms(t, "ip", "unshare", "setpriv", "flock", "openssl", "systemctl", "systemd-sysusers",
+		"systemd-tmpfiles", "softhsm2-util", "pkcs11-tool")
+	if os.Getenv(inNamespace) == "" || os.Getpid() != 1 {
+		runIsolated(t)
+		return
+	}
+	s := newSite(t)
+	// A host has its own /etc, without the link that leads to awk.
+	s.shell(`cp "$REPOSITORY/docs/pkcs11-sign.sh" /mnt; ln -s "$(readlink -f /usr/bin/awk)" /mnt/bin/awk`)
+	commands := strings.ReplaceAll(s.readCommands("hsm.md"), "/usr/share/doc/sealmq", "/mnt")
+	s.run("ca", `mkdir /etc/softhsm /var/lib/sealmq-renew/tokens
+		echo directories.tokendir = /var/lib/sealmq-renew/tokens >/etc/softhsm/softhsm2.conf
+		softhsm2-util --init-token --free --label sealmq --pin 271828 --so-pin 271828; echo 271828 >~/hsm.pin
+		`+s.Find(commands, `(?s)^(.*?prod-1-org ed25519\n)`)+onCA+`
+		sealmq init --out cluster --nodes 1 --external-keys prod-1
+		sealmq server --config cluster/nodes/n1/config.toml >/var/lib/node.log 2>&1 &
+		sealmq --timeout 5m grant ls`, "")
+
+	s.run("ca", onCA+"! sealmq job install renew", `the job has no SEALMQ_SIGNER`)
+	s.run("ca", onCA+s.Find(commands, `(sealmq job install renew.*)`), `installed sealmq-renew.timer`)
+	s.run("ca", onCA+"sealmq job install renew", `installed sealmq-renew.timer`)
+	s.run("ca", "echo 314159 >/etc/sealmq-renew/pin; ! systemctl start sealmq-renew", `CKR_PIN_INCORRECT`)
+}
