@@ -48,7 +48,12 @@ func (h identityHost) FindSigningTime(ctx context.Context, key [32]byte) (time.T
 }
 
 func (h identityHost) JudgeSendingKey(ctx context.Context) (time.Time, *Error) {
-	return h.directory.CheckSendingKey(ctx, sealedFor+h.transport.Skew())
+	ends, refused := h.directory.CheckSendingKey(ctx, sealedFor+h.transport.Skew())
+	if expired := h.directory.FindOwnExpiry(); !expired.IsZero() {
+		h.warn("", "this service's signed name expired on %s, so receivers refuse its new messages until this is run "+
+			"where the organisation's key is: sealmq renew NAME", expired.UTC().Format(time.DateOnly))
+	}
+	return ends, refused
 }
 
 func (h identityHost) ExpireMailboxViews() {

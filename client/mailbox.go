@@ -480,7 +480,7 @@ func (b *mailbox) pinOwner(ctx context.Context, next *resolved) error {
 	before := b.cachedView() // No reply is waiting while a session is renewed.
 	claim.ReplyOnly = untitled && (claim.MayAwaitReplies() || before != nil && before.ReplyOnly)
 	next.ReplyOnly = claim.ReplyOnly
-	moved, unsaved, err := b.c.opts.Pins.store.PinOwner(&claim, next.Record, next.Newest)
+	moved, unsaved, err := b.c.directory.PinOwner(&claim, next.Record, next.Newest)
 	if unsaved != nil {
 		b.c.log.Warn("cannot pin a key record", "error", unsaved)
 	}

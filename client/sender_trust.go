@@ -114,9 +114,11 @@ func (r *reader) acceptReceipt(ctx context.Context, m *Message, proof *envelope.
 		return nil // even if the mailbox has been deleted since
 	}
 	owner, err := c.findOwner(ctx, proof.Mailbox)
+	former, formerUntil, _ := c.opts.Pins.store.FormerOwnerOf(proof.Mailbox) // That call may have moved the pin.
 	switch {
 	case owner.HasHadKey(proof.Recipient, proof.RecipientKey),
-		owner != nil && owner.Name == proof.Recipient && m.Trust == TrustFormer:
+		owner != nil && owner.Name == proof.Recipient && m.Trust == TrustFormer,
+		former == proof.Recipient && m.Trust != TrustNew && r.wasStoredBy(m, formerUntil, c.now()):
 		return nil
 	case err != nil && errs.As(err).Retryable:
 		return err

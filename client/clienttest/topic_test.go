@@ -127,7 +127,7 @@ func TestFullSubscriber(t *testing.T) {
 	})
 }
 
-// The pins refuse the new owner until a person accepts it. That is a failure, whereas a skip would go unnoticed.
+// The pins refuse the new owner until it has an exact title. That is a failure, whereas a skip would go unnoticed.
 func TestRunningPublisherDoesNotSkipANewOwner(t *testing.T) {
 	t.Parallel()
 	bubble.Run(t, func(t *testing.T) {
@@ -144,12 +144,15 @@ func TestRunningPublisherDoesNotSkipANewOwner(t *testing.T) {
 		sure(0, first.DeleteMailbox(ctx, "news.box"))
 		withdrawTitle(t, cluster, "a", "news.box")
 		time.Sleep(6 * time.Minute)
-		cluster.Grant("b", "manage", "news.box")
+		cluster.Grant("b", "manage", "news.*")
 		sure(second.CreateMailbox(ctx, "news.box"))
 		p, err := shop.Publish(ctx, "news.>", nil)
 		if _, changed := errors.AsType[*client.OwnerChangedError](err); !changed || len(p.Skipped) > 0 {
 			t.Errorf("%+v, %v", p, err)
 		}
+		cluster.Grant("b", "manage", "news.box")
+		sure(shop.Publish(ctx, "news.>", nil))
+		sure(0, sure(second.Receive(ctx, "news.box"))[0].Ack(ctx))
 	})
 }
 

@@ -74,7 +74,7 @@ func (p *Plan) withdrawTitle(ctx context.Context, title Scope) error {
 	}
 	if owner := p.state.services[title.Subject]; isPattern(title.Subject) || owner != nil && owner.mailboxes > 0 {
 		p.cluster.Say("%s keeps its mailboxes under %s with their messages. Senders that enforce names stop sending "+
-			"to those that no other title covers", title.Subject, title.Resource)
+			"within an hour to those that no other title covers", title.Subject, title.Resource)
 	}
 	if !p.state.signer.CanSign() {
 		p.cluster.Say("the register still has the title. To remove it there too, run the same command where the " +

@@ -63,6 +63,9 @@ func (d *Directory) findStatements(ctx context.Context, q lookup) (keys, titles 
 		return known.keys, known.titlesFor(q, func(time.Time) bool { return true }), errs.As(errs.NotYet(err))
 	}
 	answer := q.verifyAnswer(shown)
+	if q.ofName.enforced {
+		d.noteEarlySightings(ctx, answer, now)
+	}
 	known = d.updateName(q, func(n signedName) signedName {
 		if q.mailbox == "" {
 			n.retired = slices.ContainsFunc(shown, org.IsRetiredNote)
@@ -78,6 +81,16 @@ func (d *Directory) ExpireStatements(name string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if n, ok := d.names[name]; ok && now.Sub(n.at).Abs() >= askAgainAfter {
+		n.at = time.Time{}
+		d.names[name] = n
+	}
+}
+
+// expireTitles makes the next lookup of a name ask the cluster.
+func (d *Directory) expireTitles(name string) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if n, ok := d.names[name]; ok {
 		n.at = time.Time{}
 		d.names[name] = n
 	}

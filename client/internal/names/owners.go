@@ -3,11 +3,13 @@ package names
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/pinstore"
+	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -25,6 +27,7 @@ func (d *Directory) CheckOwner(ctx context.Context, owner *pinstore.Claim, mailb
 		return claim, err
 	}
 	claim.By = q.ofName.forPins()
+	claim.Title = pinstore.TitleClaim{At: d.host.Now(), By: q.ofMailbox.forPins(), Enforced: q.ofMailbox.enforced}
 	needsTitle := always || q.ofMailbox.enforced
 	if !needsTitle && !q.ofName.enforced {
 		return claim, nil
@@ -34,7 +37,30 @@ func (d *Directory) CheckOwner(ctx context.Context, owner *pinstore.Claim, mailb
 		return claim, refused
 	}
 	claim.Signed, claim.Titled = found.Name.Signed.Since, needsTitle
+	claim.Title.Exact = d.findExactTitle(q, claim.Title.At)
 	return claim, nil
+}
+
+// findExactTitle returns when the newest valid title for the very name and mailbox of a lookup was signed, or zero.
+// Renewals keep that time. The start of a title that follows a withdrawal is a node's word, so its issue limits it.
+func (d *Directory) findExactTitle(q lookup, now time.Time) (signed time.Time) {
+	known := d.updateName(q, nil)
+	for _, t := range known.titlesFor(q, func(time.Time) bool { return true }) {
+		if t.Subject == q.name && t.Resource == q.mailbox && t.ValidAt(now) {
+			signed = later(signed, earlier(t.Since, t.Issued))
+		}
+	}
+	return signed
+}
+
+// PinOwner is [pinstore.Store.PinOwner]. After a refused owner, the next check looks for a newer title.
+func (d *Directory) PinOwner(claim *pinstore.OwnerClaim, record *envelope.KeyRecord, newest *pinstore.Record,
+) (moved bool, unsaved, err error) {
+	moved, unsaved, err = d.Pins.PinOwner(claim, record, newest)
+	if errors.As(err, new(*pinstore.OwnerChangedError)) {
+		d.expireTitles(claim.Name)
+	}
+	return moved, unsaved, err
 }
 
 // judgeOwner returns an error unless an owner has a signed name, and a title if it needs one.
@@ -106,7 +132,7 @@ func (d *Directory) CheckNamed(ctx context.Context, owner *pinstore.Claim) (firs
 		return err == nil, err
 	}
 	by.enforced = true
-	v, err := d.findVerdict(ctx, owner, by)
+	v, _, err := d.findVerdict(ctx, owner, by)
 	if err == nil && v.Signed == nil {
 		err = owner.Unverified()
 	}

@@ -26,7 +26,7 @@ func (d *Directory) CheckSendingKey(ctx context.Context, margin time.Duration) (
 		return time.Time{}, failed
 	}
 	now := d.host.Now()
-	v := org.Judge(keys, self.Name, self.Keys(), now)
+	v, _ := d.judgeEnforcedName(keys, &self, now)
 	if !v.Other || v.Until.IsZero() {
 		return time.Time{}, nil
 	}
@@ -40,6 +40,18 @@ func (d *Directory) CheckSendingKey(ctx context.Context, margin time.Duration) (
 		"the organisation has replaced this identity's key, so receivers would refuse the message")
 	e.Hint = "Deploy the service's current credentials file or identity.key to this host, and restart the program"
 	return time.Time{}, e
+}
+
+// FindOwnExpiry returns when the client's signed name has expired, or zero if it has not or names are not enforced. It
+// goes by what [Directory.CheckSendingKey] has looked up.
+func (d *Directory) FindOwnExpiry() time.Time {
+	self, now := d.ownClaim(), d.host.Now()
+	q, err := d.newLookup(self.Name, "")
+	v := org.Judge(d.updateName(q, nil).keys, self.Name, self.Keys(), now)
+	if err != nil || !q.ofName.enforced || v.Other || now.Before(v.Until) {
+		return time.Time{}
+	}
+	return v.Until
 }
 
 // CheckOwnName returns the error with which receivers refuse the client's messages, if they enforce signed names as it

@@ -42,7 +42,7 @@ func (d *Directory) JudgeSender(ctx context.Context, sender *pinstore.Claim, in 
 		self = *owner
 	}
 	if s, is := self.AsFormer(sender.Key); is && (sender.From(self.Name) || sender.From(in.Principal)) {
-		j.Acceptance = sender.Accept(s)
+		j.Acceptance = d.extendOwnOverlap(ctx, sender.Accept(s), sender, &self)
 		return j
 	}
 	// Any other key with the client's own name counts only as one that was lost and replaced.
@@ -84,11 +84,11 @@ func (d *Directory) collectEvidence(ctx context.Context, sender *pinstore.Claim)
 	if err != nil {
 		return nil, err
 	}
-	v, err := d.findVerdict(ctx, sender, by)
+	v, successor, err := d.findVerdict(ctx, sender, by)
 	if err != nil {
 		return nil, err
 	}
-	claim := &pinstore.SenderClaim{Claim: *sender, Verdict: v, KnownOnly: d.KnownOnly}
+	claim := &pinstore.SenderClaim{Claim: *sender, Verdict: v, Successor: successor, KnownOnly: d.KnownOnly}
 	claim.By = by.forPins()
 	switch {
 	case !by.enforced:
@@ -107,11 +107,12 @@ func (d *Directory) collectEvidence(ctx context.Context, sender *pinstore.Claim)
 	return claim, nil
 }
 
-// findVerdict returns what an organisation says of a claim. It fails only if the client requires a signature, remembers
-// no valid one, and cannot ask the cluster.
-func (d *Directory) findVerdict(ctx context.Context, claim *pinstore.Claim, by authority) (org.Verdict, *errs.Error) {
+// findVerdict returns what an organisation says of a claim, and which key it has signed next if it enforces names. It
+// fails only if the client requires a signature, remembers no valid one, and cannot ask the cluster.
+func (d *Directory) findVerdict(ctx context.Context, claim *pinstore.Claim, by authority,
+) (v org.Verdict, successor [32]byte, _ *errs.Error) {
 	if !by.known || d.Offline || wire.CheckPrincipal(claim.Name) != nil {
-		return org.Verdict{}, nil
+		return v, successor, nil
 	}
 	now := d.host.Now()
 	judge := func(keys []*org.Statement) org.Verdict { return org.Judge(keys, claim.Name, claim.Keys(), now) }
@@ -122,10 +123,14 @@ func (d *Directory) findVerdict(ctx context.Context, claim *pinstore.Claim, by a
 		q.enough = func(keys, _ []*org.Statement) bool { return judge(keys).SignsKey(claim.Key) }
 	}
 	keys, _, failed := d.findStatements(ctx, q)
-	v := judge(keys)
+	if by.enforced {
+		v, successor = d.judgeEnforcedName(keys, claim, now)
+	} else {
+		v = judge(keys)
+	}
 	v.Retired = d.updateName(q, nil).retired
 	if v.Signed != nil || !by.enforced {
-		return v, nil
+		return v, successor, nil
 	}
-	return v, failed
+	return v, successor, failed
 }

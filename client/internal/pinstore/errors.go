@@ -51,7 +51,28 @@ type OwnerChangedError struct {
 func (e *OwnerChangedError) Error() string {
 	return fmt.Sprintf("the owner of the mailbox has changed: pinned %q, now %q. Confirm the change with both "+
 		"owners, then replace the pinned owner: sealmq trust accept NAME, where NAME is the "+
-		"mailbox", e.Pinned, e.Offered)
+		"mailbox. If the program saves no pins, restart it instead", e.Pinned, e.Offered)
+}
+
+// needsTitleError is the OwnerChangedError of an owner that would yield to a newer title.
+type needsTitleError struct {
+	*OwnerChangedError
+	mailbox  string
+	hasOlder bool // Signing that title again would keep its date.
+}
+
+func (e needsTitleError) Unwrap() error { return e.OwnerChangedError }
+
+func (e needsTitleError) Error() string {
+	title := shell.Quote(e.Offered) + " " + shell.Quote(e.mailbox)
+	advice := "sign a new title for this very mailbox and its new owner, where the organisation's key is: " +
+		"sealmq org title " + title
+	if e.hasOlder {
+		advice = "end the new owner's title and sign it anew, where the organisation's key is: " +
+			"sealmq org withdraw " + title + " && sealmq org title " + title
+	}
+	return fmt.Sprintf("the owner of the mailbox has changed: pinned %q, now %q. If that is right, %s",
+		e.Pinned, e.Offered, advice)
 }
 
 // underOwnNameError is the OwnerChangedError of a mailbox whose name alone has implied that the client owns it.
@@ -164,6 +185,14 @@ func (k knownName) refuseBlocked(c *Claim) *errs.Error {
 // Replaced returns the error for a claim whose key has a successor.
 func (c *Claim) Replaced() *errs.Error {
 	return c.newRefusal("has a newer key", "A host of NAME still uses the old identity.key, or that key was stolen")
+}
+
+// awaitsSignature is Replaced for a key that the organisation still signs.
+func (c *Claim) awaitsSignature() *errs.Error {
+	e := c.Replaced()
+	e.Hint += ". If the rekey was routine, the message opens once the organisation has signed the new key in " +
+		"place of this one: sealmq org sign " + shell.Quote(c.Name) + " KEY"
+	return e
 }
 
 // refuseFormer is Replaced for a key that was replaced at a known time.

@@ -197,6 +197,7 @@ func marshalSeen(all *pinned) []byte {
 		if k, found := all.rivals[mailbox]; found {
 			b = appendSeen(b, seenRival, mailbox, k.marshal())
 		}
+		b = appendOriginNote(b, mailbox, all.owners[mailbox])
 		for _, n := range all.records[mailbox] {
 			b = appendSeen(b, seenRecord, mailbox, n.marshal())
 		}
@@ -205,6 +206,9 @@ func marshalSeen(all *pinned) []byte {
 		if _, found := all.pins[h.Name]; !found {
 			b = appendSeen(b, seenHeld, h.handle, h.marshal())
 		}
+	}
+	for _, s := range all.sightings {
+		b = appendSightingNote(b, s)
 	}
 	return appendSeen(b, seenFrontEnds, "", nil)
 }
@@ -262,6 +266,8 @@ func (all *pinned) readEntry(entry []byte, appended bool) error {
 	case seenRival:
 		if k := readKnownName(&r); all.owners[about].offered == k.Name {
 			all.rivals[about] = k
+		} else {
+			all.readNote(about, k)
 		}
 	case seenRecord:
 		all.setRecord(about, readRecord(&r))

@@ -23,7 +23,7 @@ func TestPinsGolden(t *testing.T) {
 	all.pins["billing"] = Pin{Name: "billing", Key: key(1), FirstSeen: at}
 	all.pins[`quo"te`] = Pin{Name: `quo"te`, Key: key(2), FirstSeen: at, Offered: key(3), OfferedAt: at.Add(time.Hour)}
 	all.owners["team.box"] = owner{name: "billing"}
-	all.owners["team.other"] = owner{"billing", "mallory"}
+	all.owners["team.other"] = owner{name: "billing", offered: "mallory"}
 	got := marshalPins(all)
 	if *update {
 		if err := os.WriteFile("../../testdata/pins.toml", got, 0o644); err != nil {

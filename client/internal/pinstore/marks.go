@@ -63,6 +63,11 @@ func (p *Store) NoteArrival(ctx context.Context) error {
 				return markAllOlder, nil
 			}
 		}
+		for _, box := range all.owners {
+			if box.origin.isLearned() && box.origin.marks&markOlder == 0 {
+				return markAllOlder, nil
+			}
+		}
 		return nil, nil
 	})
 }
@@ -80,6 +85,12 @@ func markAllOlder(all *pinned, w *pinWrite) {
 		note := all.notes[name]
 		note.marks |= markOlder
 		all.notes[name] = note
+	}
+	for mailbox, box := range all.owners {
+		if box.origin.isLearned() {
+			box.origin.marks |= markOlder
+			all.owners[mailbox] = box
+		}
 	}
 	w.whole, w.names = true, true
 }

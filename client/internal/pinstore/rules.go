@@ -311,7 +311,10 @@ const (
 )
 
 // owner names the pinned owner of a mailbox, and another one that was seen since, if any.
-type owner struct{ name, offered string }
+type owner struct {
+	name, offered string
+	origin        ownerOrigin
+}
 
 // OwnerClaim is the claim of a key record, with what the client expects of it.
 type OwnerClaim struct {
@@ -320,6 +323,7 @@ type OwnerClaim struct {
 	Titled    bool // the organisation has signed that the name may own the mailbox
 	Named     bool // a publisher has named this owner
 	ReplyOnly bool // the owner gets only the messages that require it, and is not pinned as the owner
+	Title     TitleClaim
 	Cluster   string
 	Mailbox   string
 	Me        string    // the name of the client's identity
@@ -387,7 +391,7 @@ func (all *pinned) judgeOwner(c *OwnerClaim) (pinChange, error) {
 	if box, found := all.ownerOf(c.Mailbox); found && box.name == c.Name {
 		return all.confirmOwner(c)
 	} else if found && !all.isPresumedOwn(c) {
-		return all.refuseRival(c, box.name)
+		return all.judgeOtherOwner(box, c)
 	}
 	if err := c.Wanted.Check(&c.Claim); err != nil {
 		return nil, err
@@ -418,9 +422,9 @@ func (all *pinned) judgeOwner(c *OwnerClaim) (pinChange, error) {
 		return nil, nil
 	}
 	if all.isPresumedOwn(c) {
-		return putOwner(c.Mailbox, "").and(putOwner(c.Mailbox, c.Name)), nil
+		return putOwner(c.Mailbox, "").and(c.pinOwner("")), nil
 	}
-	return putOwner(c.Mailbox, c.Name), nil
+	return c.pinOwner(""), nil
 }
 
 // confirmOwner refuses the host's pinned owner if the credentials have another, since a person may have accepted either

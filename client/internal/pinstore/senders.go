@@ -20,7 +20,8 @@ import (
 type SenderClaim struct {
 	Claim
 	Verdict   org.Verdict
-	KnownOnly bool // names that are not pinned are refused
+	Successor [32]byte // the key that the organisation has signed next, if the client enforces names
+	KnownOnly bool     // names that are not pinned are refused
 	// Self is the client's own claim if the sender has its name. The client then knows that the sender's key is not
 	// the present one, so a node must show the statement that has replaced it.
 	Self *Claim
@@ -99,7 +100,8 @@ func (all *pinned) judgeByEvidence(c *SenderClaim) (Acceptance, pinChange, error
 		}
 		return Acceptance{}, change, err
 	}
-	a := c.Accept(s)
+	k, _ := all.effectivePin(c.Name)
+	a := c.extendOverlap(c.Accept(s), k)
 	if c.Unsigned == nil || c.PinCountsUntil.IsZero() {
 		return a, change, nil
 	}

@@ -20,6 +20,8 @@ type pinned struct {
 	records map[string][]*Record // by mailbox, one for each cluster
 	held    []heldName
 
+	sightings []sighting
+
 	homes     map[string]int // how many mailboxes a name owns under that name
 	knownOnly bool
 
@@ -42,7 +44,8 @@ func newPinned() pinned {
 func (all *pinned) clone() pinned {
 	return pinned{
 		maps.Clone(all.pins), maps.Clone(all.owners), maps.Clone(all.notes), maps.Clone(all.rivals),
-		maps.Clone(all.records), slices.Clone(all.held), maps.Clone(all.homes), all.knownOnly, all.file,
+		maps.Clone(all.records), slices.Clone(all.held), all.sightings,
+		maps.Clone(all.homes), all.knownOnly, all.file,
 	}
 }
 
@@ -218,7 +221,7 @@ func putOwner(mailbox, name string) pinChange {
 func offerOwner(mailbox, rightful string, rival knownName) pinChange {
 	return func(all *pinned, w *pinWrite) {
 		all.setOwner(mailbox, rightful)
-		all.owners[mailbox], w.whole = owner{rightful, rival.Name}, true
+		all.owners[mailbox], w.whole = owner{rightful, rival.Name, all.owners[mailbox].origin}, true
 		delete(all.rivals, mailbox)
 		if rival.Key != [32]byte{} {
 			all.rivals[mailbox] = rival

@@ -394,5 +394,11 @@ func (p *Store) restoreUnwritten() error {
 			p.all.putName(k)
 		}
 	}
+	for mailbox, box := range loaded.owners { // Nor must a title.
+		if !box.origin.isLearned() && p.all.owners[mailbox].origin != box.origin {
+			p.all.setOwner(mailbox, box.name)
+			p.all.owners[mailbox] = box
+		}
+	}
 	return err
 }

@@ -11,9 +11,9 @@ import { Clocks } from './keys/clocks.js'
 import { learnExtension } from './keys/extension.js'
 import { pinOf } from './pins/combine.js'
 import { ownerEntry, recordEntry } from './pins/format.js'
-import { Claim, justReplaced, meet } from './pins/names.js'
+import { Claim, justReplaced } from './pins/names.js'
 import { admits, awaitsOwner, compare, type Newest, newestOf, sameOwner } from './pins/newest.js'
-import { type Admit, type Expected, intrudesAtHome, judgeOwner, mayAwaitReplies } from './pins/owners.js'
+import { type Admit, type Expected, intrudesAtHome, mayAwaitReplies, pinOwner } from './pins/owners.js'
 import { Shared, sleep, Turn } from './wait.js'
 
 /** What was known about a mailbox at one time. */
@@ -319,10 +319,7 @@ export class Mailbox {
     try {
       const standing = await pins.decide((all, changes) => {
         needed = true
-        const isNew = judgeOwner(all, changes, { ...claim, replyOnly })
-        const standing = signer.name === self.name ? undefined : meet(all, changes, signer, admission)
-        if (isNew && all.owners.has(this.name)) changes.push(ownerEntry(this.name, '')) // The owner was only presumed.
-        if (isNew) changes.push(ownerEntry(this.name, signer.name))
+        const { isNew, standing } = pinOwner(all, changes, { ...claim, replyOnly })
         needed = standing !== undefined && changes.length > 0
         const owner = all.owners.get(this.name)
         if (newest && (isNew || owner)) {
@@ -335,6 +332,7 @@ export class Mailbox {
       }, PATIENCE.attempt)
       if (standing?.moved) emit('newKey', signer.name, signer.fingerprint)
     } catch (e) {
+      directory.noteRefusal(signer.name, e)
       if (needed || !isCode(e, 'config')) throw e
       emit('warning', asError(e)) // a full disk does not part services that know each other
     }

@@ -161,7 +161,7 @@ export async function setUp(o: ConnectOptions, life: AbortSignal, emit: Emit): P
     identity,
     routes,
     self,
-    directory: new Directory(life, routes, credentials, scopes, self),
+    directory: new Directory(life, routes, credentials, scopes, self, stores.pins),
     ...stores,
     askers: new Recent(MAILBOXES_KEPT),
     listings: new Flights(),

@@ -2,17 +2,21 @@
 // keys that verify them come from the client's certificate and options, and the time from its clock.
 import { EMPTY } from '../../internal/bytes.js'
 import { FRESH_FOR } from '../../internal/limits.js'
-import { MINUTE, SECOND } from '../../internal/time.js'
+import { HOUR, MINUTE, SECOND } from '../../internal/time.js'
 import type { Credentials } from '../conn/credentials.js'
 import { retry } from '../conn/retry.js'
 import { CONTROL, type Routes } from '../conn/routes.js'
 import { asError, notYet, SealMQError, shellWord } from '../error.js'
+import { PATIENCE } from '../files/lock.js'
+import { sightingNote } from '../pins/format.js'
 import type { PinAuthority } from '../pins/marks.js'
+import { OwnerChanged } from '../pins/moves.js'
 import type { Claim } from '../pins/names.js'
 import type { Admission } from '../pins/owners.js'
 import type { Evidence } from '../pins/senders.js'
+import type { PinStore } from '../pins/store.js'
 import { Recent } from '../recent.js'
-import { Flights } from '../wait.js'
+import { Flights, ignore } from '../wait.js'
 import { type Scope, scopeOf } from './scopes.js'
 import {
   coversUntil,
@@ -21,6 +25,7 @@ import {
   isFrom,
   isPrincipal,
   isSpecific,
+  OVERLAP,
   parseStatement,
   type Statement,
   type Verdict,
@@ -98,6 +103,7 @@ export class Directory {
   readonly #names = new Recent<Remembered>(NAMES_KEPT)
   /** Every publish asks about each subscriber that it skips. */
   readonly #lookups = new Flights<{ statements: Buffer[] }>()
+  #warnedOfExpiry = -Infinity
 
   constructor(
     readonly life: AbortSignal,
@@ -105,6 +111,7 @@ export class Directory {
     readonly credentials: Credentials,
     public scopes: readonly Scope[],
     public self: Claim,
+    readonly pins: PinStore,
   ) {}
 
   /** Changes when a new certificate has other rules for names. Earlier decisions then no longer hold. */
@@ -125,11 +132,38 @@ export class Directory {
     }
     const lookup = { name: sender.name, mailbox: '', ofName: by, glance: !enforced }
     const found = isPrincipal(sender.name) ? await this.#find(lookup, enough) : undefined
-    const verdict = verdictOf(found?.keys ?? [], sender.keys, now)
+    const keys = found?.keys ?? []
+    const { verdict, successor } = enforced
+      ? await this.#judgeEnforcedName(keys, sender, now)
+      : { verdict: verdictOf(keys, sender.keys, now), successor: undefined }
     if (verdict.signed || !enforced) return { verdict, enforced, by, retired: this.#recall(lookup).retired }
     if (found?.failed) throw found.failed
     const error = new Unsigned(sender, ...whyUnsigned(verdict))
-    return { verdict, enforced, by, unsigned: { error, pinCountsUntil: by.since } }
+    return { verdict, successor, enforced, by, unsigned: { error, pinCountsUntil: by.since } }
+  }
+
+  /**
+   * The overlap of a replaced key ends a day after its successor was signed, or a day after the client first saw that
+   * statement, whichever is earlier. A wrong clock at the organisation thus cannot prolong it.
+   */
+  async #judgeEnforcedName(keys: Statement[], c: Claim, now: number): Promise<Pick<Evidence, 'verdict' | 'successor'>> {
+    const verdict = verdictOf(keys, c.keys, now)
+    const { past } = verdict
+    const successor = past && keys.filter((s) => s.since > past.since).sort((a, b) => a.since - b.since)[0]?.key
+    if (!past || !successor) return { verdict }
+    const seen = (await this.pins.decide((all) => all.findSighting(c.name, successor)).catch(ignore)) ?? now
+    return { verdict: { ...verdict, past: { ...past, until: Math.min(past.until, seen + OVERLAP) } }, successor }
+  }
+
+  /** Records the signed names that are dated in the future. A full disk must not stop the mail. */
+  async #noteEarlySightings(name: string, keys: Statement[], at: number): Promise<void> {
+    for (const { key, since } of keys) {
+      if (!key || since <= at) continue
+      const note = this.pins.decide((all, changes) => {
+        if (all.findSighting(name, key) === undefined) changes.push(sightingNote({ name, key, at }))
+      }, PATIENCE.attempt)
+      await note.catch(ignore)
+    }
   }
 
   /** Whether the client's own name is signed, according to its certificate. */
@@ -147,8 +181,19 @@ export class Directory {
     if (!lookup.ofName?.enforced || !isPrincipal(lookup.name)) return Infinity
     const { keys, failed } = await this.#find(lookup, () => true)
     if (!keys.length && failed?.retryable) throw failed
-    const { other, past } = verdictOf(keys, this.self.keys, Date.now())
+    const { other, past } = (await this.#judgeEnforcedName(keys, this.self, Date.now())).verdict
     return other && past ? past.until : Infinity
+  }
+
+  /** Returns a warning, at most hourly, if the client's signed name has expired by what `findKeyEnd` has looked up. */
+  takeExpiryWarning(): SealMQError | undefined {
+    const [now, lookup] = [Date.now(), this.#lookupFor(this.self.name, '')]
+    const { other, past } = verdictOf(this.#recall(lookup).keys, this.self.keys, now)
+    if (!lookup.ofName?.enforced || other || !past || now < past.until || now - this.#warnedOfExpiry < HOUR) return
+    this.#warnedOfExpiry = now
+    const detail = `this service's signed name expired on ${dateOf(past.until)}, so receivers refuse its new messages`
+    const hint = `They open once this is run where the organisation's key is: sealmq renew ${shellWord(lookup.name)}`
+    return new SealMQError('key_changed', detail, { hint })
   }
 
   /** Until when organisations have vouched for a key, and for its title if there is a mailbox. It is 0 for never. */
@@ -179,7 +224,8 @@ export class Directory {
   async judgeOwner(owner: Claim, mailbox: string, always: boolean): Promise<Admission> {
     const [now, lookup] = [Date.now(), this.#lookupFor(owner.name, mailbox)]
     const titled = always || lookup.ofMailbox?.enforced === true
-    if (!titled && !lookup.ofName?.enforced) return { by: lookup.ofName }
+    const title = { at: now, by: lookup.ofMailbox, enforced: lookup.ofMailbox?.enforced === true, exact: 0 }
+    if (!titled && !lookup.ofName?.enforced) return { by: lookup.ofName, title }
     const check = ({ keys, titles }: Found): Statement | Unsigned => {
       const verdict = verdictOf(keys, owner.keys, now)
       if (verdict.signed) return (titled && untitled(owner, mailbox, titles, now)) || verdict.signed
@@ -193,7 +239,14 @@ export class Directory {
     })
     const result = check(found)
     if (result instanceof Unsigned) throw found.failed ?? result
-    return { by: lookup.ofName, signed: result.since, titled }
+    title.exact = findExactTitle(found.titles, lookup, now)
+    return { by: lookup.ofName, signed: result.since, titled, title }
+  }
+
+  /** After the pins have refused an owner, its next check looks for a newer title. */
+  noteRefusal(name: string, refusal: unknown): void {
+    const known = refusal instanceof OwnerChanged && this.#names.get(name)
+    if (known) known.at = -Infinity
   }
 
   /** Whether an owner has a signed name and a title for a mailbox. */
@@ -284,7 +337,9 @@ export class Directory {
       const ask = () => this.#lookups.runFresh(`${q.mailbox} ${q.name}`, list)
       const reply = await retry(this.life, { timeout: q.glance ? GLANCE.within : LOOK_UP_WITHIN }, 'asks', ask)
       // Another lookup may have learned more in the meantime.
-      return select(this.#names.set(q.name, merged(this.#recall(q), q, reply.statements, now)), q, fresh)
+      const found = select(this.#names.set(q.name, merged(this.#recall(q), q, reply.statements, now)), q, fresh)
+      if (q.ofName?.enforced) await this.#noteEarlySightings(q.name, found.keys, now)
+      return found
     } catch (e) {
       // Otherwise every session would wait for a cluster that cannot answer.
       if (q.glance) this.#names.set(q.name, { ...this.#recall(q), at: now + GLANCE.again - FRESH_FOR })
@@ -328,6 +383,15 @@ function parsed(bytes: Buffer): Statement[] {
 const dateOf = (time: number): string => new Date(time).toISOString().slice(0, 10)
 
 const titledUntil = (titles: Statement[]) => Math.max(0, ...titles.map((t) => (t.ended === undefined ? t.until : 0)))
+
+/**
+ * Returns when the newest valid title for the very name and mailbox of a lookup was signed, or 0. Renewals keep that
+ * time. The start of a title that follows a withdrawal is a node's word, so its issue limits it.
+ */
+function findExactTitle(titles: Statement[], { name, mailbox }: Lookup, now: number): number {
+  const exact = titles.filter((t) => t.subject === name && t.resource === mailbox && now < titledUntil([t]))
+  return Math.max(0, ...exact.map((t) => Math.min(t.since, t.issued)))
+}
 
 /** Returns an error unless one of an owner's titles for a mailbox is still valid. */
 function untitled(owner: Named, mailbox: string, titles: Statement[], now: number): Unsigned | undefined {

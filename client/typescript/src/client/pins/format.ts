@@ -7,7 +7,7 @@ import { MINUTE, minutes } from '../../internal/time.js'
 import { parseTOML, quote, type Table } from '../files/toml.js'
 import { joinFormer, splitFormer } from './decisions.js'
 import type { Newest } from './newest.js'
-import { newPin, OFFERS_MAX, type Pin, type Pinned, withOffer } from './state.js'
+import { newPin, OFFERS_MAX, type Origin, type Pin, type Pinned, type Sighting, withOffer } from './state.js'
 
 const sorted = <V>(map: Map<string, V>) => [...map].sort(([a], [b]) => (a < b ? -1 : 1))
 const rfc3339 = (time: number) => new Date(time).toISOString().replace(/\.\d+/, '')
@@ -102,6 +102,27 @@ const readNewest = (r: Reader): Newest => ({
 export const nameEntry = (pin: Pin): Buffer => entry(KIND.name, '', formatPin(pin))
 export const ownerEntry = (mailbox: string, name: string): Buffer => entry(KIND.owner, mailbox, Buffer.from(name))
 
+// A note has the form of a refused owner whose name begins with a control character. No mailbox has such an owner, so
+// older programs skip the note, and drop it when they rewrite the file.
+const NOTE = { origin: '\x01', sighting: '\x02' }
+
+const packNote = (at: number, marks = 0): string =>
+  new Writer().u64(BigInt(at)).u8(marks).done().toString('hex').padEnd(64, '0')
+
+export const originNote = (mailbox: string, name: string, { at, marks, former }: Origin): Buffer =>
+  entry(KIND.rival, mailbox, formatPin(newPin(NOTE.origin + name, packNote(at, marks), former, 0)))
+
+export const sightingNote = ({ name, key, at }: Sighting): Buffer =>
+  entry(KIND.rival, name, formatPin({ ...newPin(NOTE.sighting, packNote(at), '', 0), offers: [key] }))
+
+/** Applies an entry for a refused owner to the pins, if it is a note. */
+function readNote(all: Pinned, about: string, note: Pin): void {
+  const packed = new Reader(Buffer.from(note.key, 'hex'))
+  const [at, marks, owner] = [Number(packed.u64()), packed.u8(), all.owners.get(about)]
+  if (owner && note.name === NOTE.origin + owner.name) owner.origin = { at, marks, former: note.principal }
+  else if (note.name === NOTE.sighting && note.offers[0]) all.addSighting({ name: about, key: note.offers[0], at })
+}
+
 export function recordEntry(mailbox: string, n: Newest): Buffer {
   const w = new Writer().bytes8(n.cluster).bytes8(n.owner).hex(n.key).hex(n.mailbox).hex(n.hash)
   w.u64(n.version).u64(seconds(n.notAfter)).u16(n.policy).u8(n.epochs.length)
@@ -115,13 +136,15 @@ export function formatSeen(all: Pinned): Buffer {
   for (const [, pin] of sorted(all.pins)) {
     if (pin.principal || pin.blocked || joinFormer(pin).length || pin.offers.length) w.put(nameEntry(pin))
   }
-  for (const [mailbox, { rival, records }] of sorted(all.owners)) {
+  for (const [mailbox, { name, rival, origin, records }] of sorted(all.owners)) {
     if (rival) w.put(entry(KIND.rival, mailbox, formatPin(rival)))
+    if (origin) w.put(originNote(mailbox, name, origin))
     for (const newest of records.values()) w.put(recordEntry(mailbox, newest))
   }
   for (const [handle, pin] of all.held.slice(-HELD_MAX)) {
     if (!all.pins.has(pin.name)) w.put(entry(KIND.held, handle, formatPin(pin)))
   }
+  for (const sighting of all.sightings) w.put(sightingNote(sighting))
   return w.put(entry(KIND.frontEnds, '', EMPTY)).done()
 }
 
@@ -177,6 +200,7 @@ function readEntry(all: Pinned, bytes: Buffer, appended: boolean): void {
   } else if (kind === KIND.rival) {
     const rival = readPin(r)
     if (owner?.offered === rival.name) owner.rival = rival
+    else readNote(all, about, rival)
   } else if (kind === KIND.record) {
     const newest = readNewest(r)
     if (!newest.epochs.length) throw damaged()

@@ -1,7 +1,7 @@
 // The rule that decides whether an organisation's word counts against a pin. Whoever has the CAs can give a service its
 // first organisation, with any dates, so the rule goes by what the pins themselves have recorded.
 import { MINUTE, minutes, SECOND } from '../../internal/time.js'
-import { MARK, type Pin, type Pinned } from './state.js'
+import { isLearned, MARK, type Pin, type Pinned } from './state.js'
 
 /** The organisation whose signature counts for a name. */
 export interface PinAuthority {
@@ -29,4 +29,5 @@ export function heeds(pin: Pin, by?: PinAuthority): boolean {
 
 export function markAllOlder(all: Pinned): void {
   for (const pin of all.pins.values()) pin.marks |= MARK.older
+  for (const { origin } of all.owners.values()) if (isLearned(origin)) origin.marks |= MARK.older
 }

@@ -1,8 +1,10 @@
 // The rules by which a mailbox belongs to a name; see docs/reference/trust.md.
 import { SealMQError, shellWord } from '../error.js'
 import { pinOf } from './combine.js'
+import { ownerEntry } from './format.js'
 import type { PinAuthority } from './marks.js'
-import { type Claim, otherPrincipal, PINS_FULL } from './names.js'
+import { adviseTitle, hasNewerTitle, mayYield, OwnerChanged, ownerEntries, type TitleClaim } from './moves.js'
+import { type Claim, meet, otherPrincipal, PINS_FULL, type Standing } from './names.js'
 import { type Pinned, PINS_MAX } from './state.js'
 import type { Change } from './store.js'
 
@@ -19,6 +21,7 @@ export interface Admission {
   signed?: number
   /** Whether the organisation has signed that the name may own the mailbox. */
   titled?: boolean
+  title?: TitleClaim
   /** Whether a publisher has named this owner. */
   allowed?: boolean
 }
@@ -78,12 +81,30 @@ export function unexpected(e: Expected | undefined, c: Claim): SealMQError | und
   )
 }
 
+/** Compares an owner and its key with the pins, and pins what is new. `standing` is missing for the client itself. */
+export function pinOwner(all: Pinned, changes: Change[], claim: OwnerClaim): { isNew: boolean; standing?: Standing } {
+  const { signer, mailbox, me } = claim
+  const isNew = judgeOwner(all, changes, claim)
+  const standing = signer.name === me ? undefined : meet(all, changes, signer, claim)
+  if (!isNew) return { isNew, standing }
+  const before = all.owners.get(mailbox)
+  if (before) changes.push(ownerEntry(mailbox, '')) // That owner yields, or was only presumed.
+  // A copy of the credentials' owner is not learned.
+  if (all.ownerOf(mailbox)?.name === signer.name) changes.push(ownerEntry(mailbox, signer.name))
+  else changes.push(...ownerEntries(claim, before?.name === me ? '' : before?.name))
+  return { isNew, standing }
+}
+
 /** Compares the name of a mailbox's owner with the pins, and returns whether it is to be pinned now. */
 export function judgeOwner(all: Pinned, changes: Change[], claim: OwnerClaim): boolean {
   const { signer: c, mailbox, me, wanted, asker } = claim
   const pinned = all.ownerOf(mailbox)
   if (pinned?.name === c.name) return confirmOwner(all, claim)
-  if (pinned && !isPresumedOwn(all, claim)) throw rival(all, changes, claim, pinned.name)
+  if (pinned && !isPresumedOwn(all, claim)) {
+    const yields = !wanted?.key && !unexpected(wanted, c) && !unexpected(asker, c) && mayYield(all, pinned, claim)
+    if (yields && hasNewerTitle(pinned, claim)) return true
+    throw rival(all, changes, claim, pinned.name, yields ? adviseTitle(claim) : undefined)
+  }
   const notWanted = unexpected(wanted, c)
   if (notWanted) throw notWanted
 
@@ -116,8 +137,12 @@ function confirmOwner(all: Pinned, { signer: c, mailbox, me }: OwnerClaim): bool
   return !all.owners.has(mailbox) // The host needs an owner to keep key records under.
 }
 
+const ACCEPT =
+  'Confirm the change with both owners. Then replace the pinned owner: sealmq trust accept MAILBOX. If the program ' +
+  'saves no pins, restart it instead'
+
 /** Refuses an owner, and notes it for somebody to accept. */
-function rival(all: Pinned, changes: Change[], claim: OwnerClaim, rightful: string): SealMQError {
+function rival(all: Pinned, changes: Change[], claim: OwnerClaim, rightful: string, advice = ACCEPT): SealMQError {
   const { signer: c, mailbox, me, by } = claim
   if (!c.from(c.name) && pinOf(all, c.name)?.key !== c.key && c.name !== me) return otherPrincipal(c)
   const pinned = all.ownerOf(mailbox)
@@ -134,8 +159,5 @@ function rival(all: Pinned, changes: Change[], claim: OwnerClaim, rightful: stri
       `sealmq org title ${shellWord(c.name)} MAILBOX`
     return new SealMQError('key_changed', detail, { hint })
   }
-  const hint = 'Confirm the change with both owners. Then replace the pinned owner: sealmq trust accept MAILBOX'
-  return new SealMQError('key_changed', `the owner of the mailbox has changed: pinned "${rightful}", now "${c.name}"`, {
-    hint,
-  })
+  return new OwnerChanged(rightful, c.name, advice)
 }

@@ -7,12 +7,14 @@ import { pinOf } from './combine.js'
 import { consentFor } from './decisions.js'
 import { heeds, type PinAuthority, withMarks } from './marks.js'
 import { blocked, Claim, judge, namesake, replaced, type Standing, type Trust } from './names.js'
-import type { Pinned } from './state.js'
+import type { Pin, Pinned } from './state.js'
 import { askRule, type Change } from './store.js'
 
 /** What the client knows about a sender besides the pins. */
 export interface Evidence {
   verdict: Verdict
+  /** The key that the organisation has signed next, if the client enforces names. */
+  successor?: string
   by?: PinAuthority
   /** The nodes' word that all certificates of the name are retired or blocked. */
   retired?: boolean
@@ -74,12 +76,13 @@ function judgeByEvidence(all: Pinned, changes: Change[], c: Claim, evidence: Evi
   const byStatement = judgeByPastStatement(all, c, evidence)
   if (byStatement) return byStatement
   const signed = enforced ? verdict.signed?.since : undefined
-  if (!unsigned) return acceptanceOf(c, judge(all, changes, c, { by, signed }))
+  const accept = (standing: Standing) => extendOverlap(c, acceptanceOf(c, standing), pinOf(all, c.name), evidence)
+  if (!unsigned) return accept(judge(all, changes, c, { by, signed }))
   const late = advise(c, unsigned.error, pinOf(all, c.name) ? 'allow-earlier' : 'add')
   const proposed: Change[] = []
   let byPin: Acceptance
   try {
-    byPin = acceptanceOf(c, judge(all, proposed, c, { by, knownOnly: true }))
+    byPin = accept(judge(all, proposed, c, { by, knownOnly: true }))
   } catch {
     changes.push(...proposed)
     throw late
@@ -108,6 +111,28 @@ function judgeByPastStatement(all: Pinned, c: Claim, { verdict, unsigned }: Evid
 
 export function acceptanceOf(c: Claim, { trust, moved, replaced: at = 0 }: Standing): Acceptance {
   return trust === 'former' ? { trust, until: at + OVERLAP, late: replaced(c) } : { trust, moved, until: Infinity }
+}
+
+/**
+ * Returns the acceptance of a former key after a late signature for its successor. Only the statement for the very next
+ * key counts, or a node could revive a key by hiding all statements but the newest.
+ */
+export function extendOverlap(
+  c: Claim,
+  accepted: Acceptance,
+  known: Pick<Pin, 'key' | 'former'> | undefined,
+  { verdict, successor, enforced }: Evidence,
+): Acceptance {
+  const i = known?.former.findIndex((f) => f.key === c.key) ?? -1
+  if (!known || i < 0 || accepted.trust !== 'former') return accepted
+  if (verdict.past && successor === (known.former[i + 1] ?? known).key)
+    return { ...accepted, until: Math.max(accepted.until, verdict.past.until) }
+  if (!enforced || !verdict.signed) return accepted
+  const { code, detail, hint } = replaced(c)
+  const advice =
+    'If the rekey was routine, the message opens once the organisation has signed the new key in place of this one: ' +
+    `sealmq org sign ${shellWord(c.name)} KEY`
+  return { ...accepted, late: new SealMQError(code, detail, { hint: `${hint}. ${advice}` }) }
 }
 
 const DISTRUSTED = 'is distrusted, because the name was blocked or another key was accepted for it'

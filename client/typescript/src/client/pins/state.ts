@@ -45,7 +45,30 @@ export interface Owner {
   rival?: Pin
   /** By cluster. */
   records: Map<string, Newest>
+  /** It is missing for the pins of people and of older programs. */
+  origin?: Origin
 }
+
+/** How the client came to pin an owner. */
+export interface Origin {
+  at: number
+  /** `MARK.older`, and `MARK.added` if the program has named or expected this owner. */
+  marks: number
+  /** The owner that has yielded to this one, or empty. */
+  former: string
+}
+
+/** Whether nobody has chosen the owner. */
+export const isLearned = (origin?: Origin): origin is Origin => origin !== undefined && !(origin.marks & MARK.added)
+
+/** When the client first saw a signed name that was dated later than that. */
+export interface Sighting {
+  name: string
+  key: string
+  at: number
+}
+
+const SIGHTINGS_MAX = 1024
 
 export const newPin = (name: string, key: string, principal = '', firstSeen = Date.now()): Pin => ({
   name,
@@ -68,6 +91,7 @@ export class Pinned {
   readonly owners = new Map<string, Owner>()
   /** Senders that Go programs pin when a handle is acknowledged. They are only passed on. */
   readonly held: [handle: string, Pin][] = []
+  readonly sightings: Sighting[] = []
   knownOnly = false
   /** The pins in the credentials. Rules read a name with `pinOf`, which combines both places. */
   file?: Pinned
@@ -107,6 +131,15 @@ export class Pinned {
     for (let name = mailbox; name; name = name.replace(/\.?[^.]*$/, '')) {
       if (this.#homes.get(name) || (this.file && this.file.#homes.get(name))) return name
     }
+  }
+
+  findSighting(name: string, key: string): number | undefined {
+    return this.sightings.find((s) => s.key === key && s.name === name)?.at
+  }
+
+  /** Remembers a sighting unless there is an earlier one, and forgets the oldest if there are too many. */
+  addSighting(s: Sighting): void {
+    if (this.findSighting(s.name, s.key) === undefined && this.sightings.push(s) > SIGHTINGS_MAX) this.sightings.shift()
   }
 
   setRecord(mailbox: string, newest: Newest): void {

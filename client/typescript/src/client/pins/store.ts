@@ -12,7 +12,7 @@ import { ignore, Turn } from '../wait.js'
 import { learnPin, listPins, NO_KEY } from './combine.js'
 import { formatPins, formatSeen, readAppended, readPins, readSeen } from './format.js'
 import { markAllOlder } from './marks.js'
-import { MARK, type Pin, Pinned } from './state.js'
+import { isLearned, MARK, type Pin, Pinned } from './state.js'
 
 /** Up to so many pins, each new one replaces the files. Later ones are appended, and folded in after a while. */
 const FEW_PINS = 16
@@ -58,15 +58,22 @@ export function noteArrival(all: Pinned, changes: Change[]): void {
     // The credentials cannot take the mark, so the host keeps it for them.
     if (!all.pins.has(pin.name) && !(pin.marks & MARK.added) && pin.key !== NO_KEY) changes.push(learnPin(all, pin))
   }
-  if (unmarked.length) changes.push(markAllOlder)
+  const hasOwner = [...all.owners.values()].some(({ origin }) => isLearned(origin) && !(origin.marks & MARK.older))
+  if (unmarked.length || hasOwner) changes.push(markAllOlder)
 }
 
 /** Repeats entries on pins that were loaded again. They must not undo a person's later decision, such as a block. */
 function restoreUnwritten(all: Pinned, entries: Buffer[]): void {
   const isDecided = (pin: Pin) => pin.blocked || pin.accepted || pin.distrusted.length || pin.marks & MARK.added
   const decided = structuredClone([...all.pins.values()].filter(isDecided))
+  const chosen = [...all.owners].filter(([, o]) => !isLearned(o.origin)).map(([box, o]) => [box, { ...o }] as const)
   for (const entry of entries) readAppended(all, entry)
   for (const pin of decided) all.pins.set(pin.name, pin)
+  for (const [mailbox, owner] of chosen) {
+    if (all.owners.get(mailbox)?.origin === owner.origin) continue
+    all.setOwner(mailbox, owner.name)
+    all.owners.set(mailbox, owner)
+  }
 }
 
 export class Pins implements PinStore {

@@ -6,8 +6,9 @@ import { asError, isCode, SealMQError } from '../error.js'
 import type { Keeper } from '../keys/keeper.js'
 import type { Known } from '../mailbox.js'
 import { FRESH_FOR } from '../org/directory.js'
+import { formerOwnerOf } from '../pins/moves.js'
 import { type Claim, namesake, type Trust } from '../pins/names.js'
-import { type Acceptance, acceptanceOf, judgeCopy, judgeSender } from '../pins/senders.js'
+import { type Acceptance, acceptanceOf, extendOverlap, judgeCopy, judgeSender } from '../pins/senders.js'
 import { firstSenderOf } from './copies.js'
 import type { Unsealed } from './unsealed.js'
 
@@ -51,7 +52,8 @@ export class Senders {
     const now = Date.now()
     const basis = { signed: false, again: now + FRESH_FOR, pins: pins.revision, rules: directory.revision }
     const own = this.#judgeOwnKey(sender)
-    if (own) return { ...basis, outcome: own, signed: own.trust === 'pinned' && directory.signsSelf }
+    if (own?.trust === 'former') return { ...basis, outcome: await this.#extendOwnOverlap(sender, own) }
+    if (own) return { ...basis, outcome: own, signed: directory.signsSelf }
 
     const evidence = await directory.collectEvidence(sender)
     if (sender.name === self.name) evidence.ownKeys = this.#self.keys
@@ -111,6 +113,9 @@ export class Senders {
     }
     if (hasHadKey(owner, proof.recipient, proof.recipientKey)) return
     if (owner?.name === proof.recipient && carrier.trust === 'former') return
+    const former = await pins.decide((all) => formerOwnerOf(all, proof.mailbox)) // `findOwner` may have moved the pin.
+    if (former?.name === proof.recipient && carrier.trust !== 'new' && this.#storedBy(carrier, former.until, expired))
+      return
     // The mailbox may be gone, or its owner not signed any more.
     const until = owner || pinned ? 0 : await directory.signedUntil(carrier.sender, proof.mailbox)
     if (until && this.#storedBy(carrier, until, expired)) return
@@ -136,6 +141,17 @@ export class Senders {
     const former = this.#self.former.find((f) => f.key === sender.key)
     if (!former || !(sender.from(self.name) || sender.from(principal))) return undefined
     return acceptanceOf(sender, { trust: 'former', replaced: former.replaced })
+  }
+
+  /** Applies a late signature to an own former key. It asks the cluster only once the overlap would have ended. */
+  async #extendOwnOverlap(sender: Claim, accepted: Acceptance): Promise<Acceptance> {
+    const { directory } = this.#core
+    if (!directory.authorityOf(sender.name)?.enforced || Date.now() + FRESH_FOR < accepted.until) return accepted
+    try {
+      return extendOverlap(sender, accepted, this.#self, await directory.collectEvidence(sender))
+    } catch (e) {
+      return { ...accepted, late: asError(e) }
+    }
   }
 
   /** Whether a message was stored by `end`. That is the nodes' word, so this machine's clock sets an end too. */

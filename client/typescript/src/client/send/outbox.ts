@@ -237,6 +237,8 @@ export class Outbox {
       const { directory, nodes, succession } = this.box.core
       // Receivers go by the time at which the nodes have stored a message.
       const keyEnds = (await (succession ?? directory).findKeyEnd()) - SEALED_FOR - nodes.skew
+      const expired = directory.takeExpiryWarning()
+      if (expired) this.box.core.emit('warning', expired)
       const keeper = this.keeperOf(this.box.name)
       if (known.signer && succession?.hasYielded(known.signer.key)) known = await keeper.keepNow()
       if (Date.now() < keyEnds) known = await renewForSend(keeper, known, draft.deadline)
