@@ -136,8 +136,12 @@ func (i Issuer) config() ([]byte, error) {
 
 // checkAuthority returns an error unless the directory has the operator CA of the context's cluster.
 func (i Issuer) checkAuthority() error {
-	if _, err := pki.LoadAuthority(i.CA, pki.Operator); err != nil {
+	authority, err := pki.LoadAuthority(i.CA, pki.Operator)
+	if err != nil {
 		return ca.NoAuthority(i.CA, pki.Issuing, err)
+	}
+	if err := authority.ProbeKey(); err != nil {
+		return err
 	}
 	names, err := pki.Authorities(pki.CertFile(i.CA, pki.Operator))
 	if err == nil && hex.EncodeToString(names[0].Cluster[:]) != i.Context.Cluster {

@@ -184,6 +184,10 @@ func (r *Renewal) Run(ctx context.Context, args []string) (_ *Report, err error)
 	if err := cmp.Or(r.register.CopyAll(), r.signer.KeepEnforcing(r.register)); err != nil {
 		return nil, err
 	}
+	// A service that gets the organisation's next key refuses the former key's statements, so the new ones go first.
+	if r.surveyed != nil && slices.ContainsFunc(wanted, r.namesFormerOrgKey) {
+		_ = r.renewStatements(ctx) // The second call reports a failure.
+	}
 	r.report.Selected = len(wanted)
 	r.report.Items = r.renewAll(ctx, wanted, len(args) > 0)
 	if r.NewKeys {
@@ -201,6 +205,13 @@ func (r *Renewal) Run(ctx context.Context, args []string) (_ *Report, err error)
 		r.report.Items = append(r.report.Items, r.reportMissingMembers(ctx)...)
 	}
 	return &r.report, nil
+}
+
+// namesFormerOrgKey reports whether a certificate that is in use names the predecessor of the organisation's key.
+func (r *Renewal) namesFormerOrgKey(c *ca.Certificate) bool {
+	had, _ := org.MembershipOf(c.X509())
+	return r.signer != nil && had != nil && !c.Retired && !c.Blocked && had.Signer.Key != r.signer.Signer.Key &&
+		r.signer.Signer.SpeaksFor(had.Signer.Key)
 }
 
 // renewStatements renews the organisation's statements that are due, and gives the cluster all of them. It may lack
