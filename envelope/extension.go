@@ -17,7 +17,7 @@ func (i *Identity) ExtendRecord(k *KeyRecord, lasts time.Duration) ([]byte, erro
 			MaxValidity, MaxLife)
 	}
 	b := lineage.Extension{Until: toMinutes(k.Signed().Add(lasts)), Record: k.Hash()}.Append(nil)
-	return append(b, i.sign(labelExtension, k.MailboxID[:], b)...), nil
+	return append(b, i.signAndRemember(labelExtension, k.MailboxID[:], b)...), nil
 }
 
 // VerifyExtension verifies that the key owner has signed the extension of some key record of a mailbox.
@@ -26,7 +26,7 @@ func VerifyExtension(signed []byte, owner [32]byte, mailboxID [16]byte) error {
 		return malformed("extension of a key record", codec.ErrShort)
 	}
 	body := len(signed) - signatureBytes
-	if !verify(owner, signed[body:], labelExtension, mailboxID[:], signed[:body]) {
+	if !verifyOnce(owner, signed[body:], labelExtension, mailboxID[:], signed[:body]) {
 		return fmt.Errorf("extension of a key record: %w", ErrSignature)
 	}
 	return nil

@@ -68,7 +68,7 @@ func (k *KeyRecord) Sign(owner *Identity) ([]byte, error) {
 	if err != nil {
 		return nil, &RecordError{err}
 	}
-	raw := append(body, owner.sign(labelKeyRecord, body)...)
+	raw := append(body, owner.signAndRemember(labelKeyRecord, body)...)
 	signed, err := ParseKeyRecord(raw)
 	if err != nil {
 		return nil, err

@@ -27,7 +27,7 @@ func (k *KeyRecord) Verify(now time.Time, wantName string) error {
 		return &RecordError{err}
 	}
 	body := len(signed) - signatureBytes
-	if !verify(k.owner.Key, signed[body:], labelKeyRecord, signed[:body]) {
+	if !verifyOnce(k.owner.Key, signed[body:], labelKeyRecord, signed[:body]) {
 		return &RecordError{ErrSignature}
 	}
 	k.setVerified()

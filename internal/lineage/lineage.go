@@ -4,10 +4,12 @@
 package lineage
 
 import (
+	"bytes"
 	"cmp"
 	"crypto/ed25519"
 	"errors"
 	"slices"
+	"sync/atomic"
 
 	"github.com/sealmq/sealmq/internal/codec"
 )
@@ -61,6 +63,30 @@ var errInvalid = errors.New("not a lineage of this key")
 
 // Verify parses a lineage, and checks that its signed steps lead to key without a gap or a cycle.
 func Verify(b []byte, key [32]byte) (Lineage, error) {
+	place := &verified[key[0]]
+	last := place.Load()
+	if last == nil || last.key != key || !bytes.Equal(last.encoded, b) {
+		l, err := verifySteps(b, key)
+		if err != nil {
+			return l, err
+		}
+		last = &verifiedLineage{key, bytes.Clone(b), l}
+		place.Store(last)
+	}
+	return Lineage{Name: last.lineage.Name, Steps: slices.Clone(last.lineage.Steps)}, nil
+}
+
+// verified has the last valid lineage for each value of a key's first byte. All mailboxes of an owner show the same
+// lineage, and each of its steps has two signatures.
+var verified [256]atomic.Pointer[verifiedLineage]
+
+type verifiedLineage struct {
+	key     [32]byte
+	encoded []byte
+	lineage Lineage
+}
+
+func verifySteps(b []byte, key [32]byte) (Lineage, error) {
 	r := codec.NewReader(b)
 	v, l, n := r.U8(), Lineage{Name: string(r.Bytes8())}, int(r.U8())
 	if r.Err() != nil || v != version || n == 0 || n > MaxSteps || r.Len() != n*stepBytes {
