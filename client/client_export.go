@@ -89,6 +89,7 @@ func (c *Client) Export(ctx context.Context, w io.Writer, o TransferOptions) ([]
 	if err != nil {
 		return nil, err
 	}
+	c.self.LookForSwitch(ctx, 0)
 	cluster, _ := hex.DecodeString(c.Cluster())
 	out, incarnation := export.NewWriter(w, c.identity()), c.Incarnation()
 	if err := out.Block(export.BlockOrigin, export.Origin(cluster, incarnation)); err != nil {
@@ -167,11 +168,15 @@ func (c *Client) describeForExport(ctx context.Context, o *TransferOptions, name
 	apart := newMailbox(c, name)
 	if shown, err := apart.verifyAndCache(ctx, &reply, c.Incarnation(), before); err != nil {
 		return nil, err
+	} else if c.self.HasYielded(shown.Signer.Key) {
+		return nil, unfinishedSwitchError()
 	} else if c.self.IsNamesake(shown.Signer) {
 		e := shown.Signer.Namesake()
 		if restored, _ := box.keys.HadTakenOver(ctx, shown); restored { // after an error, the general hint applies
 			e.Hint = "A restore has given the mailbox back to a former key of this identity. Take it over again, " +
 				"and then repeat the export: sealmq mailbox create NAME --ensure"
+		} else if c.self.IsFormerKey(shown.Signer.Key) {
+			e.Hint = reclaimHint
 		}
 		return nil, e
 	}
@@ -187,6 +192,9 @@ func (c *Client) describeForExport(ctx context.Context, o *TransferOptions, name
 		return m, err
 	}
 	m.Keyring, err = box.keys.SealForExport(ctx, known)
+	if c.self.HasYielded(known.Signer.Key) { // The keyring has shown the switch.
+		return nil, unfinishedSwitchError()
+	}
 	return m, err
 }
 
@@ -235,9 +243,15 @@ func (c *Client) Import(ctx context.Context, file io.ReadSeeker, o TransferOptio
 	if err := c.checkUsable(ctx); err != nil {
 		return nil, err
 	}
+	if err := c.checkExportNotSwitched(ctx, file); err != nil {
+		return nil, err
+	}
 	contents := map[[16]byte]*export.Contents{}
 	check := func(m *exportedMailbox) (pageVisitor, error) {
 		_, err := c.loadExportedKeys(m)
+		if err == nil && m.Record != nil {
+			err = c.checkNotSwitched(m.Record.Owner().Key)
+		}
 		if err != nil {
 			o.reportProgress(Transfer{Mailbox: m.Info.Name}) // errors name no mailbox
 		}

@@ -22,47 +22,51 @@ import (
 // The cluster keeps the keyring of a lost identity while messages need it. If the lost key is found, call
 // ReclaimMailboxes again with it. The result then includes the mailboxes whose keys it has recovered.
 func (c *Client) ReclaimMailboxes(ctx context.Context) (names []string, err error) {
+	return c.ReclaimMailboxesWith(ctx, RekeyOptions{})
+}
+
+// ReclaimMailboxesWith is [Client.ReclaimMailboxes] with options.
+func (c *Client) ReclaimMailboxesWith(ctx context.Context, o RekeyOptions) (names []string, err error) {
 	if err := c.checkUsable(ctx); err != nil {
 		return nil, err
 	}
 	if c.identity() == nil {
 		return nil, errs.New(CodeConfig, nil, "reclaiming mailboxes requires an identity")
 	}
-	ctx, stop := pace.WithDeadline(ctx)
+	listing, stop := o.limitStep(ctx)
 	defer stop()
+	c.self.LookForSwitch(listing, 0)
 	var owned []string
 	by := wire.KeyLookup{By: wire.LookupPrincipal, Principal: c.Principal()}
-	if err := c.lookUpKeyRecords(ctx, by, func(item *wire.KeyRecordItem) {
+	if err := c.lookUpKeyRecords(listing, by, func(item *wire.KeyRecordItem) {
 		owned = append(owned, item.Name)
 	}); err != nil {
 		return nil, err
 	}
 	slices.Sort(owned)
-	for _, name := range owned {
-		box, err := c.mailbox(name)
-		if err != nil {
-			return names, err
-		}
-		reclaimed := false
-		err = c.retry(ctx, func(ctx context.Context) (err error) {
-			taken, err := box.keys.ReclaimMailbox(ctx)
-			reclaimed = reclaimed || taken
-			if err != nil {
-				return err
-			}
-			recovered, err := box.keys.RecoverKeptKeys(ctx)
-			reclaimed = reclaimed || recovered
-			return err
-		})
-		if err != nil {
-			return names, err
-		}
-		if reclaimed {
-			names = append(names, name)
-			c.warnOfInvalidLabels(ctx, name)
-		}
+	return o.changeMailboxes(ctx, owned, &rekeyProgress{report: o.Progress}, c.reclaimMailbox)
+}
+
+// reclaimMailbox takes over one mailbox and recovers its kept keys. It reports whether either was needed.
+func (c *Client) reclaimMailbox(ctx context.Context, name string) (reclaimed bool, err error) {
+	box, err := c.borrowMailbox(name)
+	if err != nil {
+		return false, err
 	}
-	return names, nil
+	err = c.retry(ctx, func(ctx context.Context) (err error) {
+		taken, err := box.keys.ReclaimMailbox(ctx)
+		reclaimed = reclaimed || taken
+		if err != nil {
+			return err
+		}
+		recovered, err := box.keys.RecoverKeptKeys(ctx)
+		reclaimed = reclaimed || recovered
+		return err
+	})
+	if reclaimed && err == nil {
+		c.warnOfInvalidLabels(ctx, name)
+	}
+	return reclaimed, err
 }
 
 // warnOfInvalidLabels warns if the labels of a reclaimed mailbox were signed by a key that the identity cannot trust.

@@ -15,7 +15,9 @@ import (
 type directoryHost struct{ c *Client }
 
 func newDirectory(c *Client) *names.Directory {
-	return names.New(directoryHost{c}, names.Config{Pins: &c.opts.Pins.store, KnownOnly: c.opts.KnownOnly})
+	return names.New(directoryHost{c}, names.Config{
+		Pins: &c.opts.Pins.store, KnownOnly: c.opts.KnownOnly, HasKey: c.self.HasKey,
+	})
 }
 
 func (h directoryHost) Now() time.Time { return h.c.now() }

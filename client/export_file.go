@@ -29,10 +29,8 @@ func (m *exportedMailbox) loadRing(o *Options) (*keystore.Ring, error) {
 			return nil, explainExportError(&export.DamageError{Err: err})
 		}
 	} else if m.BelongedToOtherKey(o.Identity) && len(m.Keyring) > 0 { // else they are another identity's
-		former, err := o.former.OpenRing(o.Identity, m.Record.Owner().Key, m.Info.ID, m.Keyring)
-		if former == nil && err == nil { // the keyring in a backup may be newer than the key record
-			former, err = o.former.OpenAnyRing(o.Identity, m.Info.ID, m.Keyring)
-		}
+		// The keyring in a backup may be newer than the key record.
+		former, _, err := o.former.OpenAnyRing(o.Identity, m.Record.Owner().Key, m.Info.ID, m.Keyring)
 		if err != nil {
 			return nil, err
 		}

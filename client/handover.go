@@ -7,7 +7,9 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
-	"github.com/sealmq/sealmq/client/internal/pace"
+	"github.com/sealmq/sealmq/client/internal/identity"
+	"github.com/sealmq/sealmq/client/internal/mailboxkeys"
+	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -20,134 +22,206 @@ import (
 // with [WriteFormer]. Earlier backups and exports can be opened only with the old key, so save that key with
 // [SaveFormerKey].
 //
-// All the mailboxes must store their keys in the cluster (see [KeysSetting]). Otherwise HandOver fails without changing
-// anything.
+// All the mailboxes must store their keys in the cluster (see [KeysSetting]), sealed to a key that one of the clients
+// has. Otherwise HandOver fails without changing anything.
 func (c *Client) HandOver(ctx context.Context, next *Client) (names []string, err error) {
+	return c.HandOverWith(ctx, next, HandOverOptions{})
+}
+
+// HandOverOptions configures [Client.HandOverWith].
+type HandOverOptions struct {
+	RekeyOptions
+	// Via has keys that may have succeeded the old one already, the oldest first. The new key succeeds the last of
+	// them, so that no key gets two successors, and also takes their mailboxes.
+	Via []*envelope.Identity
+	// Begin, if set, is called after all checks and before the first change. It is the time to save the new key.
+	Begin func() error
+}
+
+// HandOverWith is [Client.HandOver] with options.
+func (c *Client) HandOverWith(ctx context.Context, next *Client, o HandOverOptions) (names []string, err error) {
 	if err := cmp.Or(c.checkUsable(ctx), next.checkUsable(ctx)); err != nil {
 		return nil, err
 	}
-	if c.Principal() != next.Principal() || c.identity() == nil || next.identity() == nil {
+	if c.Principal() != next.Principal() || c.identity() == nil || next.identity() == nil ||
+		slices.Contains(o.Via, nil) {
 		return nil, errs.New(CodeBadRequest, nil, "both clients must have an identity and the same principal")
 	}
-	ctx, stop := pace.WithDeadline(ctx)
-	defer stop()
-	c.self.SetHeir(next.identity())
-	defer c.self.SetHeir(nil)
-	h := handover{from: c, to: next}
-	own, done, err := h.listMailboxes(ctx)
-	if err == nil {
-		err = h.checkMailboxes(ctx, own)
+	h := handover{HandOverOptions: o, from: c, to: next}
+	h.keys = slices.Concat([]*envelope.Identity{c.identity()}, o.Via, []*envelope.Identity{next.identity()})
+	for _, former := range h.keys[:len(h.keys)-1] {
+		next.opts.former.Add(former)
 	}
+	c.self.SetHeirs(h.keys[1:])
+	defer c.self.SetHeirs(nil)
+	left, done, err := h.findMailboxes(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if !next.self.IsFormerKey(c.identity().PublicKey()) {
-		if err := h.signSuccessor(ctx); err != nil {
+	if err := h.signSuccessors(ctx); err != nil {
+		return nil, err
+	}
+	if o.Begin != nil {
+		if err := o.Begin(); err != nil {
 			return nil, err
 		}
 	}
-	for range handOverRounds {
-		for i, name := range slices.Concat(own, done) {
-			if err := h.transferMailbox(ctx, name); err != nil {
-				return names, err
-			}
-			if at, known := slices.BinarySearch(names, name); i < len(own) && !known {
-				names = slices.Insert(names, at, name)
-			}
+	return h.transferAll(ctx, left, done)
+}
+
+// handover is one run of [Client.HandOverWith], with one client for the old identity key and one for the new key.
+type handover struct {
+	HandOverOptions
+	from, to *Client
+	keys     []*envelope.Identity // the old one, those of Via, and the new one
+}
+
+// signSuccessors makes each key sign the next one as its successor, unless that is done.
+func (h handover) signSuccessors(ctx context.Context) error {
+	c, next := h.from, h.to.identity()
+	if h.to.self.IsFormerKey(h.keys[len(h.keys)-2].PublicKey()) {
+		return nil
+	}
+	ctx, stop := h.limitStep(ctx)
+	defer stop()
+	if err := c.keys.CheckRekeyClock(ctx); err != nil {
+		return err
+	}
+	var later [][32]byte
+	for _, id := range h.keys[1:] {
+		later = append(later, id.PublicKey())
+	}
+	if err := c.directory.CheckSoleSuccessor(ctx, later...); err != nil {
+		return err
+	}
+	for i, former := range h.keys[:len(later)] {
+		// A repeated rekey keeps the dates of its first attempt.
+		at, begun := c.self.FindSwitch(ctx, former.PublicKey(), later[i])
+		if !begun && later[i] != next.PublicKey() {
+			at, begun = c.self.FindSwitch(ctx, former.PublicKey(), next.PublicKey())
+		}
+		if !begun {
+			at = time.Now()
+		}
+		if err := h.keys[i+1].Succeed(former, at); err != nil {
+			return errs.New(CodeBadRequest, err, "")
+		}
+	}
+	return nil
+}
+
+// handOverRounds is how often HandOver transfers the mailboxes that it finds with the old key before it gives up. A
+// round counts only if it began when running programs had had the time to follow.
+const handOverRounds = 3
+
+// transferAll transfers mailboxes until a listing shows that none is left. It also completes those that are done, which
+// an earlier attempt may have left without their signatures.
+func (h handover) transferAll(ctx context.Context, left, done []string) (names []string, err error) {
+	followedBy := time.Now().Add(identity.FollowWithin)
+	progress := rekeyProgress{report: h.Progress}
+	for rounds := 0; rounds < handOverRounds; {
+		if time.Now().After(followedBy) {
+			rounds++
+		}
+		taken, err := h.changeMailboxes(ctx, slices.Concat(left, done), &progress, h.transferMailbox)
+		names = append(names, slices.DeleteFunc(taken, func(name string) bool {
+			_, wasLeft := slices.BinarySearch(left, name)
+			return !wasLeft
+		})...)
+		slices.Sort(names)
+		names = slices.Compact(names)
+		if err != nil {
+			return names, err
 		}
 		// Another host with the old key may have created a mailbox meanwhile.
-		own, _, err = h.listMailboxes(ctx)
-		if err != nil || len(own) == 0 {
+		if left, _, err = h.findMailboxes(ctx); err != nil || len(left) == 0 {
 			return names, err
 		}
 		done = nil
-		if err := h.checkMailboxes(ctx, own); err != nil {
-			return names, err
-		}
 	}
-	e := errs.New(CodePreconditionFailed, nil, "%s still belongs to the old key", own[0])
+	e := errs.New(CodePreconditionFailed, nil, "%s still belongs to the old key", left[0])
 	e.Hint = "Stop the programs that create mailboxes with the old key, and try again"
 	return names, e
 }
 
-// handover has the two clients of [Client.HandOver]: one with the old identity key, and one with the new key.
-type handover struct{ from, to *Client }
-
-// signSuccessor makes the old key sign the new one as its successor. A repeated rekey keeps the date of its first
-// attempt.
-func (h handover) signSuccessor(ctx context.Context) error {
-	c, next := h.from, h.to.identity()
-	if err := c.keys.CheckRekeyClock(ctx); err != nil {
-		return err
+// findMailboxes returns the sorted names of the principal's mailboxes that are left to transfer, and of those that
+// belong to the new key. It fails unless all can be transferred.
+func (h handover) findMailboxes(ctx context.Context) (left, done []string, err error) {
+	owners, err := h.listOwners(ctx)
+	if err != nil {
+		return nil, nil, err
 	}
-	if err := c.directory.CheckSoleSuccessor(ctx, next.PublicKey()); err != nil {
-		return err
+	for name, owner := range owners {
+		if owner == h.to.identity() {
+			done = append(done, name)
+		} else {
+			left = append(left, name)
+		}
 	}
-	at, begun := c.self.FindSwitch(ctx, next.PublicKey())
-	if !begun {
-		at = time.Now()
+	slices.Sort(left)
+	slices.Sort(done)
+	check := func(ctx context.Context, name string) (bool, error) {
+		return false, h.checkMailbox(ctx, name, owners[name] == h.keys[0])
 	}
-	if err := next.Succeed(c.identity(), at); err != nil {
-		return errs.New(CodeBadRequest, err, "")
-	}
-	return nil
+	_, err = h.changeMailboxes(ctx, left, &rekeyProgress{}, check)
+	return left, done, err
 }
 
-// handOverRounds is how often HandOver transfers the mailboxes that it finds with the old key before it gives up.
-const handOverRounds = 3
-
-// listMailboxes returns the sorted names of the principal's mailboxes that belong to the old key, and of those that
-// belong to the new key. It fails if one belongs to a third key. A mailbox without a key record belongs to none.
-func (h handover) listMailboxes(ctx context.Context) (own, done []string, err error) {
-	c, next := h.from, h.to
-	var other *Error
+// listOwners returns the key that each of the principal's mailboxes belongs to. It fails if that is none of h.keys. A
+// mailbox without a key record belongs to no key, and is left out.
+func (h handover) listOwners(ctx context.Context) (map[string]*envelope.Identity, error) {
+	ctx, stop := h.limitStep(ctx)
+	defer stop()
+	c, owners := h.from, map[string]*envelope.Identity{}
+	var other error
 	by := wire.KeyLookup{By: wire.LookupPrincipal, Principal: c.Principal()}
-	err = c.lookUpKeyRecords(ctx, by, func(item *wire.KeyRecordItem) {
-		switch signer := signerOf(item); {
-		case item.RecordVersion == 0:
-		case signer != nil && next.self.IsSubjectOf(signer):
-			done = append(done, item.Name)
-		case signer != nil && c.self.IsSubjectOf(signer):
-			own = append(own, item.Name)
-		default:
-			other = errs.New(CodeKeyChanged, nil, "%s belongs to a different key of this identity", item.Name)
-			other.Hint = "Copy identity.key or the credentials file from the host on which the identity was rekeyed"
+	err := c.lookUpKeyRecords(ctx, by, func(item *wire.KeyRecordItem) {
+		var signer *envelope.Statement // A transfer verifies the record.
+		if record, err := envelope.ParseKeyRecord(item.Record); err == nil {
+			signer = record.Owner()
+		}
+		isSigner := func(id *envelope.Identity) bool {
+			return signer != nil && signer.Subject == id.Name() && signer.Key == id.PublicKey()
+		}
+		if i := slices.IndexFunc(h.keys, isSigner); i >= 0 {
+			owners[item.Name] = h.keys[i]
+		} else if item.RecordVersion != 0 {
+			e := errs.New(CodeKeyChanged, nil, "%s belongs to a different key of this identity", item.Name)
+			e.Hint = "Copy identity.key or the credentials file from the host on which the identity was rekeyed. " +
+				mailboxkeys.LastResortHint
 			if signer != nil && c.self.IsFormerKey(signer.Key) {
-				other.Hint = reclaimHint
+				e.Hint = reclaimHint
 			}
+			other = e
 		}
 	})
-	if err == nil && other != nil {
-		err = other
-	}
-	slices.Sort(own)
-	slices.Sort(done)
-	return own, done, err
+	return owners, cmp.Or(err, other)
 }
 
-// checkMailboxes returns an error unless all the named mailboxes can be handed over.
-func (h handover) checkMailboxes(ctx context.Context, names []string) error {
-	for _, name := range names {
-		box, err := h.from.mailbox(name)
+// checkMailbox returns an error unless a mailbox can be handed over. isOwn says that it has the old key.
+func (h handover) checkMailbox(ctx context.Context, name string, isOwn bool) error {
+	if isOwn { // Only the old client knows the choices in its key store.
+		from, err := h.from.borrowMailbox(name)
 		if err != nil {
 			return err
 		}
-		if err := box.keys.CheckCanHandOver(ctx); err != nil {
+		if opens, err := from.keys.CheckCanHandOver(ctx); opens || err != nil {
 			return err
 		}
 	}
-	return nil
+	to, err := h.to.borrowMailbox(name)
+	if err != nil {
+		return err
+	}
+	return to.keys.CheckCanInherit(ctx)
 }
 
 // transferMailbox gives one mailbox to the new key, and retries until ctx is done.
-func (h handover) transferMailbox(ctx context.Context, name string) error {
-	from, err := h.from.mailbox(name)
+func (h handover) transferMailbox(ctx context.Context, name string) (exists bool, err error) {
+	to, err := h.to.borrowMailbox(name)
 	if err != nil {
-		return err
+		return false, err
 	}
-	to, err := h.to.mailbox(name)
-	if err != nil {
-		return err
-	}
-	return h.from.retry(ctx, func(ctx context.Context) error { return from.keys.HandOver(ctx, to.keys) })
+	former := h.keys[len(h.keys)-2].PublicKey()
+	return true, h.to.retry(ctx, func(ctx context.Context) error { return to.keys.Inherit(ctx, former) })
 }

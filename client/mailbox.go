@@ -124,23 +124,8 @@ func (b *mailbox) markOutdated(ref wire.MailboxRef) {
 	}
 }
 
-// transferWait is how long a client waits for a rekey that has transferred other mailboxes of the owner, and not yet
-// this one.
-const transferWait = 5 * time.Second
-
-// fetchRecord resolves the name. It does not repeat a request that has failed.
+// fetchRecord asks the leader once for the mailbox and its key record, and verifies and caches the answer.
 func (b *mailbox) fetchRecord(ctx context.Context) (*resolved, error) {
-	for until := time.Now().Add(transferWait); ; {
-		known, err := b.askForRecord(ctx)
-		if !errors.Is(err, pinstore.ErrJustReplaced) || time.Now().After(until) ||
-			beat.Sleep(ctx, transferWait/20) != nil {
-			return known, err
-		}
-	}
-}
-
-// askForRecord asks the leader once for the mailbox and its key record, and verifies and caches the answer.
-func (b *mailbox) askForRecord(ctx context.Context) (*resolved, error) {
 	group, err := b.c.transport.GroupOf(ctx, b.slot)
 	if err != nil {
 		return nil, err
@@ -305,6 +290,8 @@ func (b *mailbox) openSession(ctx context.Context) (*sendSession, error) {
 		switch {
 		case err == nil:
 			known = fresh
+		case errors.Is(err, pinstore.ErrJustReplaced): // The known record has the former key too.
+			return nil, err
 		case !known.HasKeys() || !b.isCurrent(known) || !errs.As(err).Retryable:
 			return nil, err
 		}

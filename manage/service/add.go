@@ -170,6 +170,9 @@ func (o Operator) Add(ctx context.Context, spec Spec) (err error) {
 	if err := a.issueAndGrant(ctx, keys, certificate); err != nil {
 		return fail.Advise(err, "the service is not complete yet. Keep the files, and run the same command again")
 	}
+	if a.From != "" && a.enforcesNames() {
+		a.adviseOnFormerKeys()
+	}
 	return nil
 }
 

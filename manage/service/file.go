@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/credentials"
 	"github.com/sealmq/sealmq/internal/sys/durable"
@@ -50,6 +51,8 @@ func (o Output) Check() error {
 type File struct {
 	Parts credentials.Files // empty if the file does not exist yet
 	Close func()
+	// Transfer says how a change of the identity key goes through the mailboxes.
+	Transfer client.RekeyOptions
 
 	out  Output
 	text []byte // nil if the file does not exist yet

@@ -2,16 +2,22 @@ package service
 
 import (
 	"errors"
+	"fmt"
 	"maps"
 	"path/filepath"
 	"slices"
+	"strings"
+	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/credentials"
+	"github.com/sealmq/sealmq/internal/lineage"
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/manage/rekey"
 )
 
 // origin has the credentials of a service in the cluster that it moves from. They are never changed.
@@ -37,7 +43,7 @@ func readOrigin(path, name string) (o *origin, err error) {
 	if o.keys.name != name {
 		return nil, fail.Usage("%s has the credentials of %q, not of %q", path, o.keys.name, name)
 	}
-	if o.parts[credentials.NextIdentity] != nil {
+	if part, _, _ := rekey.FindLaterKey(o.parts); part == credentials.NextIdentity {
 		return nil, newInterruptedRekeyError(path)
 	}
 	return o, nil
@@ -98,4 +104,35 @@ func (f *File) refuseDowngrade(enforced, confirmed bool) error {
 	}
 	return fail.WithHint(fail.Usage("the service may have enforced signed names so far, and would not in this cluster"),
 		"run sealmq org enforce and repeat sealmq service add, or confirm with --yes")
+}
+
+// adviseOnFormerKeys says how receivers open the mail that a moved service has sent with its former keys. The new
+// organisation does not sign those, because it cannot know which of them were stolen.
+func (a *addition) adviseOnFormerKeys() {
+	_, present, _, _ := envelope.PublicIdentity(a.file.Parts[credentials.Identity])
+	overlapEnds := map[[32]byte]time.Time{}
+	if state, err := rekey.ReadState(a.file.Parts); err == nil { // A passphrase hides the lineage.
+		l, _ := lineage.Verify(state.Present.Lineage(), present)
+		for i, step := range l.Steps {
+			overlapEnds[step.From] = time.Unix(int64(lineage.Replaced(l.Steps[i:]))*60, 0).Add(org.Overlap)
+		}
+	}
+	var commands []string
+	for _, part := range slices.Sorted(maps.Keys(a.file.Parts)) {
+		_, key, _, err := envelope.PublicIdentity(a.file.Parts[part])
+		if !credentials.IsFormerKey(part) || err != nil {
+			continue
+		}
+		command := fmt.Sprintf("sealmq --context RECEIVER trust allow-earlier %s %x", a.Name, key)
+		if end, known := overlapEnds[key]; known && end.Before(time.Now()) {
+			command += " --before " + end.UTC().Format(time.RFC3339)
+		}
+		commands = append(commands, command)
+	}
+	if len(commands) > 0 {
+		a.Say("warning: this cluster's organisation has not signed the former keys of %s, so their waiting messages "+
+			"will not open here. Run these commands for each receiver. Leave out the first if it has pinned the "+
+			"name, and the key of any thief:\n  sealmq --context RECEIVER trust add %[1]s %x\n  %s", a.Name, present,
+			strings.Join(commands, "\n  "))
+	}
 }

@@ -129,9 +129,7 @@ func (s site) change(name string, edit func(*File) error) error {
 
 func (s site) rekey(ctx context.Context, name string, o client.Options) error {
 	return s.change(name, func(f *File) error {
-		c := s.connect(name)
-		defer c.Close()
-		_, err := f.Rekey(ctx, c, o)
+		_, err := f.Rekey(ctx, o)
 		return err
 	})
 }

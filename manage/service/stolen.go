@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -17,6 +16,7 @@ import (
 	"github.com/sealmq/sealmq/internal/sys/shell"
 	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/manage/rekey"
 	"github.com/sealmq/sealmq/manage/renewal"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -31,7 +31,8 @@ type stolenKeyReplacement struct {
 	ca       string
 	operator *client.Client
 	issued   *ca.Certificate
-	former   *envelope.Identity
+	name     string
+	keys     rekey.State
 	signer   *ca.Organisation // nil if there is none
 
 	blocked   time.Time
@@ -44,15 +45,21 @@ type stolenKeyReplacement struct {
 func (u Update) ReplaceStolen(ctx context.Context, ca string, operator *client.Client,
 	connect func(client.Options) (*client.Client, error)) error {
 	t := &stolenKeyReplacement{Update: u, ca: ca, operator: operator}
-	if err := t.checkFile(ctx); err != nil {
+	replacing := ctx // Each mailbox has the timeout anew.
+	if u.Transfer.Timeout > 0 {
+		var cancel context.CancelFunc
+		replacing, cancel = context.WithTimeout(ctx, u.Transfer.Timeout)
+		defer cancel()
+	}
+	if err := t.checkFile(replacing); err != nil {
 		return err
 	}
-	if err := t.blockService(ctx); err != nil {
+	if err := t.blockService(replacing); err != nil {
 		return fail.NeedsAdmin(operator, err)
 	}
-	next, err := t.replaceKeys(ctx)
+	next, err := t.replaceKeys(replacing)
 	if err != nil {
-		return fail.Advise(err, "%s is blocked. To finish, run this command again", t.former.Name())
+		return fail.Advise(err, "%s is blocked. To finish, run this command again", t.name)
 	}
 	var unsigned error
 	if t.signer != nil && !t.signer.CanSign() {
@@ -75,14 +82,14 @@ func (t *stolenKeyReplacement) checkFile(ctx context.Context) (err error) {
 	if t.issued.Name.Role != pki.Service {
 		return fail.Usage("--stolen is for services. Block %s, and then use --new-key", t.issued.Name.Principal())
 	}
-	if t.former, err = t.openIdentity(t.issued.Name.ID); err != nil {
+	if err := t.readKeys(t.issued.Name.ID); err != nil {
 		return err
 	}
 	if t.signer, err = ca.OpenOrganisation(t.ca); err != nil {
 		return err
 	}
 	if !t.Confirmed {
-		if err := t.refuseOutdated(t.signer, t.former.Name()); err != nil {
+		if err := t.refuseOutdated(t.signer, t.name); err != nil {
 			return fail.Advise(err, "use the newest copy of the file. If the signed key is the thief's, add --yes")
 		}
 		if err := refuseRemoved(ctx, t.issued, t.operator); err != nil {
@@ -92,30 +99,27 @@ func (t *stolenKeyReplacement) checkFile(ctx context.Context) (err error) {
 	return t.saveWithIssued(ctx, t.ca, t.issued, t.operator)
 }
 
-// openIdentity returns the file's identity with its lineage. It fails if the key has a passphrase, or if the identity's
-// name is not holder.
-func (t *stolenKeyReplacement) openIdentity(holder string) (*envelope.Identity, error) {
+// readKeys reads the file's identity keys. It fails if they have a passphrase, or if the identity's name is not holder.
+func (t *stolenKeyReplacement) readKeys(holder string) error {
 	name, _, sealed, err := envelope.PublicIdentity(t.Parts[credentials.Identity])
 	switch {
 	case err != nil:
-		return nil, err
+		return err
 	case sealed:
-		return nil, fail.Usage("cannot replace an identity key that has a passphrase. Remove that first: "+
+		return fail.Usage("cannot replace an identity key that has a passphrase. Remove that first: "+
 			"sealmq --context %s id passphrase --remove", shell.Quote(t.out.Path))
 	case name != holder: // Otherwise the file's author could have a key signed for another service.
-		return nil, fail.Usage("the identity in %s has another name than its certificate", t.out.Path)
+		return fail.Usage("the identity in %s has another name than its certificate", t.out.Path)
 	}
-	id, err := envelope.ParseIdentity(t.Parts[credentials.Identity])
-	if err != nil || t.Parts[credentials.Lineage] == nil {
-		return id, err
-	}
-	return id, id.UnmarshalFormer(t.Parts[credentials.Lineage])
+	t.name = name
+	t.keys, err = rekey.ReadState(t.Parts)
+	return err
 }
 
 // blockService blocks the service in the cluster, waits until this machine's clock has passed the block, and notes the
 // block in the CA directory.
 func (t *stolenKeyReplacement) blockService(ctx context.Context) (err error) {
-	if t.blocked, _, err = admin.New(t.operator).Block(ctx, t.former.Name()); err != nil {
+	if t.blocked, _, err = admin.New(t.operator).Block(ctx, t.name); err != nil {
 		return err
 	}
 	// The block would also cover a certificate from a clock that is behind the cluster's.
@@ -123,9 +127,9 @@ func (t *stolenKeyReplacement) blockService(ctx context.Context) (err error) {
 	case <-time.After(time.Until(t.blocked)):
 	case <-ctx.Done():
 		return fail.Usage("%s is blocked, but this machine's clock is behind the block. Correct it, or run this "+
-			"command again after %s", t.former.Name(), t.blocked.UTC().Format(time.RFC3339))
+			"command again after %s", t.name, t.blocked.UTC().Format(time.RFC3339))
 	}
-	return ca.OpenRegister(t.ca).NoteBlock(t.former.Name(), t.blocked)
+	return ca.OpenRegister(t.ca).NoteBlock(t.name, t.blocked)
 }
 
 // replaceKeys gives the file a new identity key and a new TLS key, and revokes the earlier ones. It returns the new
@@ -135,8 +139,11 @@ func (t *stolenKeyReplacement) replaceKeys(ctx context.Context) (*envelope.Ident
 	if err := t.listMailboxKeys(ctx); err != nil {
 		return nil, err
 	}
-	next, err := t.replaceIdentityKey()
+	next, err := t.keys.Supersede(t.Parts)
 	if err != nil {
+		return nil, err
+	}
+	if err := t.Save(); err != nil {
 		return nil, err
 	}
 	if err := t.signIdentityKey(next); err != nil {
@@ -156,7 +163,7 @@ func (t *stolenKeyReplacement) listMailboxKeys(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if box.Owner != t.former.Name() || box.RecordVersion == 0 {
+		if box.Owner != t.name || box.RecordVersion == 0 {
 			continue
 		}
 		t.localKeys = t.localKeys || !slices.Contains(box.Settings, client.KeysSetting(true))
@@ -170,28 +177,6 @@ func (t *stolenKeyReplacement) listMailboxKeys(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-// replaceIdentityKey saves a successor in the file. All other keys become former ones, because the thief has them too.
-func (t *stolenKeyReplacement) replaceIdentityKey() (*envelope.Identity, error) {
-	next, err := envelope.NewIdentity(t.former.Name())
-	if err != nil {
-		return nil, err
-	}
-	if err := next.Succeed(t.former, time.Now()); err != nil {
-		return nil, err
-	}
-	if t.Parts[credentials.Lineage], err = next.MarshalFormer(); err != nil {
-		return nil, err
-	}
-	for part, content := range maps.Clone(t.Parts) {
-		if _, key, _, err := envelope.PublicIdentity(content); credentials.IsIdentityKey(part) && err == nil {
-			delete(t.Parts, part)
-			t.Parts[credentials.FormerKey(key)] = content
-		}
-	}
-	t.Parts[credentials.Identity] = next.Marshal()
-	return next, t.Save()
 }
 
 // signIdentityKey has the organisation sign the new key for the service's name, with the former lifetime. It does
@@ -215,7 +200,7 @@ func (t *stolenKeyReplacement) signIdentityKey(next *envelope.Identity) error {
 // revokeKeys revokes all keys from before the block, because the stolen copy may be of any earlier version of the file.
 func (t *stolenKeyReplacement) revokeKeys(ctx context.Context) error {
 	register := ca.OpenRegister(t.ca)
-	for _, c := range register.Of(t.former.Name()) {
+	for _, c := range register.Of(t.name) {
 		if c.Retired || !c.Issued.Before(t.blocked) {
 			continue
 		}
@@ -223,7 +208,7 @@ func (t *stolenKeyReplacement) revokeKeys(ctx context.Context) error {
 			return err
 		}
 	}
-	keys, err := register.FindReplacedUnder(t.blocked, t.former.Name(), t.signer)
+	keys, err := register.FindReplacedUnder(t.blocked, t.name, t.signer)
 	if err != nil {
 		return err
 	}
@@ -268,7 +253,7 @@ func (t *stolenKeyReplacement) reclaimMailboxes(ctx context.Context,
 	o := client.FromCredentials(t.Parts.Marshal())
 	o.OnEvent = func(e client.Event) {
 		if e.Kind == client.EventWarning {
-			t.say("warning: %s: %v", cmp.Or(e.Mailbox, t.former.Name()), e.Err)
+			t.say("warning: %s: %v", cmp.Or(e.Mailbox, t.name), e.Err)
 		}
 	}
 	c, err := connect(o)
@@ -276,7 +261,7 @@ func (t *stolenKeyReplacement) reclaimMailboxes(ctx context.Context,
 		return unclaimed(err)
 	}
 	defer c.Close()
-	if _, err := c.ReclaimMailboxes(ctx); err != nil {
+	if _, err := c.ReclaimMailboxesWith(ctx, t.Transfer); err != nil {
 		return unclaimed(err)
 	}
 	return nil

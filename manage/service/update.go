@@ -17,6 +17,7 @@ import (
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/manage/rekey"
 	"github.com/sealmq/sealmq/manage/renewal"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -141,7 +142,10 @@ func (u Update) FromCluster(ctx context.Context, connect func(client.Options) (*
 	if err := u.acceptCertificate(certificate); err != nil {
 		return err
 	}
-	return u.updateAddressesAndSave(ctx, c)
+	if err := u.updateAddressesAndSave(ctx, c); err != nil {
+		return err
+	}
+	return u.settleLaterKey(ctx, c, nil)
 }
 
 // FromCA takes the CAs in a directory and the newest certificate that they have issued for the file's key. With newKey,
@@ -175,13 +179,14 @@ func (u Update) FromCA(ctx context.Context, caDir string, operator *client.Clien
 	if issued.Name.Role == pki.Service && (newKey || !issued.Blocked) {
 		err = u.signSuccessor(ctx, caDir, issued.Name.ID, operator, newKey)
 	}
-	u.revokeReplaced(ctx, caDir, operator, plan.WithoutKept(caDir))
-	return err
+	revoked := u.revokeReplaced(ctx, caDir, operator, plan.WithoutKept(caDir))
+	return cmp.Or(err, u.settleLaterKey(ctx, operator, revoked))
 }
 
 // revokeReplaced revokes the keys that were just replaced, if a block covers them, and tells the operator which still
-// work. operator is nil if the cluster is not to be contacted.
-func (u Update) revokeReplaced(ctx context.Context, ca string, operator *client.Client, replaced renewal.Replacement) {
+// work. It returns the revoked identity keys. operator is nil if the cluster is not to be contacted.
+func (u Update) revokeReplaced(ctx context.Context, ca string, operator *client.Client, replaced renewal.Replacement,
+) [][32]byte {
 	switch {
 	case replaced.IsEmpty():
 	case operator == nil:
@@ -189,7 +194,9 @@ func (u Update) revokeReplaced(ctx context.Context, ca string, operator *client.
 	default:
 		revoked, err := renewal.RevokeReplaced(ctx, operator, ca, replaced.Principal)
 		replaced.Report(u.say, revoked, err)
+		return revoked.IdentityKeys
 	}
+	return nil
 }
 
 // findIssued returns the newest certificate that the CAs have issued for the file's key, unless that is retired. It
@@ -291,7 +298,7 @@ func (u Update) signSuccessor(ctx context.Context, caDir, holder string, operato
 				Hint: fmt.Sprintf("if this file has the newest key, sign it in place of the other: sealmq org "+
 					"sign %s %x", name, key)}
 		}
-		routine := !newKey && bytes.Equal(u.Parts[credentials.LastSwitch], encodeSwitch(signed.Key, key))
+		routine := !newKey && bytes.Equal(u.Parts[credentials.LastSwitch], rekey.EncodeSwitch(signed.Key, key))
 		if err := signer.NoteRekey(ca.Rekey{Name: name, Next: key, Routine: routine}); err != nil {
 			return err
 		}

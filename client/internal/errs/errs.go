@@ -210,6 +210,11 @@ func Ended(cause error, last *Error, unknown bool) *Error {
 	}
 	switch {
 	case last == nil:
+	case last.Code == CodeKeyChanged && last.Detail == "" && last.Err != nil: // Only Err says whose key it is.
+		e.Code, e.Err, e.Hint = last.Code, last.Err, last.Hint
+		if !errors.Is(last.Err, cause) {
+			e.Err = fmt.Errorf("%w (%w)", last.Err, cause)
+		}
 	case last.ranOut:
 		// last already says how the attempts went.
 		e.Code, e.RetryAfter, e.Detail, e.Hint = last.Code, last.RetryAfter, last.Detail, last.Hint

@@ -104,10 +104,10 @@ func (s *Source) SupplyIdentity(ask Ask) (*envelope.Identity, error) {
 	return id, err
 }
 
-// formerKey returns the bytes of a former identity key, or nil. s may be nil.
-func (s *Source) formerKey(key [32]byte) []byte {
+// parts returns the parts of the credentials that are in use. s may be nil.
+func (s *Source) parts() credentials.Files {
 	if s == nil {
 		return nil
 	}
-	return s.current.Load().Parts[credentials.FormerKey(key)]
+	return s.current.Load().Parts
 }

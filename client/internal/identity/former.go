@@ -1,8 +1,10 @@
 package identity
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -15,6 +17,7 @@ import (
 	"github.com/sealmq/sealmq/internal/credentials"
 	"github.com/sealmq/sealmq/internal/lineage"
 	"github.com/sealmq/sealmq/internal/sys/durable"
+	"github.com/sealmq/sealmq/internal/sys/files"
 )
 
 // Backups and exports contain keyrings that are sealed to the identity key of their time. So an identity that gets a
@@ -54,7 +57,12 @@ func (f *FormerKeys) Load(self *envelope.Identity, key [32]byte) (*envelope.Iden
 	if id, ok := f.read.Load(key); ok {
 		return id.(*envelope.Identity), nil
 	}
-	if b := f.Source.formerKey(key); b != nil {
+	own, _ := indexKeys(f.Source.parts(), self.Name())
+	b := own[key]
+	if b == nil { // A damaged part is reported, because ignoring it would lose messages.
+		b = f.Source.parts()[credentials.FormerKey(key)]
+	}
+	if b != nil {
 		id, err := openKey("the credentials", b, f.Passphrase)
 		if err != nil {
 			return nil, errs.New(errs.CodeConfig, err, "cannot read a former identity key")
@@ -85,10 +93,10 @@ func (f *FormerKeys) Load(self *envelope.Identity, key [32]byte) (*envelope.Iden
 	return nil, nil
 }
 
-// OpenRing opens a keyring that is sealed to a former key of self, and marks all of its keys as that key's. It returns
+// openRing opens a keyring that is sealed to a former key of self, and marks all of its keys as that key's. It returns
 // nil if no file has the key, or the keyring is not sealed to it.
-func (f *FormerKeys) OpenRing(self *envelope.Identity, key [32]byte, mailbox [16]byte, sealed []byte,
-) (*keystore.Ring, error) {
+func (f *FormerKeys) openRing(self *envelope.Identity, key [32]byte, mailbox [16]byte, sealed []byte,
+	have []*keystore.Ring) (*keystore.Ring, error) {
 	id, err := f.Load(self, key)
 	if id == nil {
 		return nil, err
@@ -97,28 +105,66 @@ func (f *FormerKeys) OpenRing(self *envelope.Identity, key [32]byte, mailbox [16
 	if err != nil {
 		return nil, nil
 	}
-	ring, err := keystore.ParseRing(opened)
+	ring, err := keystore.ParseRing(opened, have...)
 	if err != nil {
 		return nil, errs.New(errs.CodeBadSeal, err, "cannot parse a keyring that is sealed to a former key")
 	}
 	return ring.Formerly(key), nil
 }
 
-// OpenAnyRing is like OpenRing, for a keyring that may be sealed to any key in the lineage of self.
-func (f *FormerKeys) OpenAnyRing(self *envelope.Identity, mailbox [16]byte, sealed []byte) (*keystore.Ring, error) {
-	l, _ := lineage.Verify(self.Lineage(), self.PublicKey()) // it may have none
-	for _, step := range slices.Backward(l.Steps) {
-		if ring, err := f.OpenRing(self, step.From, mailbox, sealed); ring != nil || err != nil {
-			return ring, err
+// ListKeys returns the keys of a name that Load finds. It needs no passphrase, and skips what it cannot read.
+func (f *FormerKeys) ListKeys(name string) [][32]byte {
+	found, _ := indexKeys(f.Source.parts(), name)
+	paths := slices.Clone(f.Files)
+	if f.Dir != "" {
+		entries, _ := files.ReadDir(f.Dir)
+		for _, entry := range entries {
+			if credentials.IsFormerKey(entry.Name()) {
+				paths = append(paths, filepath.Join(f.Dir, entry.Name()))
+			}
 		}
 	}
-	return nil, nil
+	for _, path := range paths {
+		parts, _ := readKeyParts(path)
+		keys, _ := indexKeys(parts, name)
+		maps.Copy(found, keys)
+	}
+	for key := range f.read.Range {
+		found[key.([32]byte)] = nil
+	}
+	return slices.Collect(maps.Keys(found))
+}
+
+// OpenAnyRing tries every other key of self on a keyring, beginning with the likely one, and marks the private keys in
+// it as those of the key that has opened it. It returns that key too, or a nil keyring if none opens it.
+func (f *FormerKeys) OpenAnyRing(self *envelope.Identity, likely [32]byte, mailbox [16]byte, sealed []byte,
+	have ...*keystore.Ring) (_ *keystore.Ring, opener [32]byte, _ error) {
+	if ring, err := f.openRing(self, likely, mailbox, sealed, have); ring != nil || err != nil {
+		return ring, likely, err
+	}
+	var failure error
+	for _, key := range f.ListKeys(self.Name()) {
+		if key == likely || key == self.PublicKey() {
+			continue
+		}
+		ring, err := f.openRing(self, key, mailbox, sealed, have)
+		if ring != nil {
+			return ring, key, nil
+		}
+		failure = cmp.Or(failure, err)
+	}
+	return nil, opener, failure
 }
 
 // OpenerFor returns OpenAnyRing for one identity, as its key store needs it.
 func (f *FormerKeys) OpenerFor(self *envelope.Identity) func([16]byte, []byte) (*keystore.Ring, error) {
 	return func(mailbox [16]byte, sealed []byte) (*keystore.Ring, error) {
-		return f.OpenAnyRing(self, mailbox, sealed)
+		var predecessor [32]byte
+		if l, _ := lineage.Verify(self.Lineage(), self.PublicKey()); len(l.Steps) > 0 {
+			predecessor = l.Steps[len(l.Steps)-1].From
+		}
+		ring, _, err := f.OpenAnyRing(self, predecessor, mailbox, sealed)
+		return ring, err
 	}
 }
 

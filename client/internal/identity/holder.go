@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/sealmq/sealmq/client/internal/keystore"
 	"github.com/sealmq/sealmq/client/internal/pinstore"
 	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/internal/lineage"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -35,6 +37,11 @@ type Host interface {
 	// JudgeSendingKey returns an error if the organisation has replaced the present key and the overlap is over.
 	// During the overlap, it returns when that ends.
 	JudgeSendingKey(ctx context.Context) (ends time.Time, refused *errs.Error)
+
+	// ListMailboxesOf returns a page of the mailboxes that have an identity key, and the place of the next page.
+	ListMailboxesOf(ctx context.Context, key [32]byte, after string, limit int) (names []string, next string, err error)
+	// ContinueSwitch takes a mailbox over if it has the key that has given way to a prepared one.
+	ContinueSwitch(ctx context.Context, name string) error
 
 	// ExpireMailboxViews makes the client ask the nodes about each mailbox again before it uses it.
 	ExpireMailboxViews()
@@ -66,16 +73,19 @@ type Holder struct {
 	seen     os.FileInfo                       // the followed file when it was last read; guarded by mu
 	present  atomic.Pointer[envelope.Identity] // replaces Config.Identity
 	prepared atomic.Pointer[envelope.Identity]
-	yielded  atomic.Pointer[envelope.Identity] // the key that has given way to a prepared one
-	heir     atomic.Pointer[envelope.Identity] // see SetHeir
-	lookedAt atomic.Int64                      // when LookForSwitch last finished, in Unix nanoseconds
+	yielded  atomic.Pointer[envelope.Identity]    // the key that has given way to a prepared one
+	heirs    atomic.Pointer[[]*envelope.Identity] // see SetHeirs
+	switched chan struct{}                        // tells watchSwitch that a key has yielded
+	lookedAt atomic.Int64                         // when LookForSwitch last finished, in Unix nanoseconds
 
 	nextProbe atomic.Pointer[Probe] // of an own mailbox that was used for receiving since the last probe
 	outdated  atomic.Pointer[outdatedKey]
 }
 
 // Init gives the holder its first identity, which it keeps unless [Holder.Follow] is called too.
-func (h *Holder) Init(host Host, config Config) { h.host, h.config = host, config }
+func (h *Holder) Init(host Host, config Config) {
+	h.host, h.config, h.switched = host, config, make(chan struct{}, 1)
+}
 
 // Identity returns the identity that the client has at present, or nil.
 func (h *Holder) Identity() *envelope.Identity {
@@ -115,7 +125,18 @@ func (h *Holder) IsNamesake(other *pinstore.Claim) bool {
 	return other != nil && other.Name == h.Name() && !h.Is(other.Name, other.Key)
 }
 
-// OpenFormerRing opens a keyring that is sealed to a former key. It returns nil if the client lacks that key.
-func (h *Holder) OpenFormerRing(key [32]byte, mailbox [16]byte, sealed []byte) (*keystore.Ring, error) {
-	return h.config.Former.OpenRing(h.Identity(), key, mailbox, sealed)
+// Follows reports whether a key is later than another in the identity's own lineage.
+func (h *Holder) Follows(key, earlier [32]byte) bool {
+	return slices.ContainsFunc(h.Claim().Lineage.Since(earlier), func(s lineage.Step) bool { return s.To == key })
+}
+
+// HasKey reports whether the client has the private part of another key of its name.
+func (h *Holder) HasKey(key [32]byte) bool {
+	return slices.Contains(h.config.Former.ListKeys(h.Name()), key)
+}
+
+// OpenFormerRing is [FormerKeys.OpenAnyRing] for the present identity.
+func (h *Holder) OpenFormerRing(likely [32]byte, mailbox [16]byte, sealed []byte, have ...*keystore.Ring,
+) (*keystore.Ring, [32]byte, error) {
+	return h.config.Former.OpenAnyRing(h.Identity(), likely, mailbox, sealed, have...)
 }

@@ -79,25 +79,43 @@ func openKey(path string, b []byte, ask Ask) (*envelope.Identity, error) {
 
 // findKeyBytes returns the bytes of an identity key from a key file, or from any part of a credentials file. It returns
 // nil if the file does not have that key.
-func findKeyBytes(path, name string, key [32]byte) (_ []byte, err error) {
-	parts := credentials.Files{}
-	if credentials.AreAt(path) {
-		parts, _, err = credentials.Read(path)
-	} else {
-		parts[credentials.Identity], err = readKeyBytes(path)
-	}
+func findKeyBytes(path, name string, key [32]byte) ([]byte, error) {
+	parts, err := readKeyParts(path)
 	if err != nil {
 		return nil, err
 	}
+	keys, err := indexKeys(parts, name)
+	if b := keys[key]; b != nil {
+		return b, nil
+	}
+	return nil, err
+}
+
+// readKeyParts reads a credentials file, or a key file as its only part.
+func readKeyParts(path string) (parts credentials.Files, err error) {
+	if credentials.AreAt(path) {
+		parts, _, err = credentials.Read(path)
+		return parts, err
+	}
+	b, err := readKeyBytes(path)
+	return credentials.Files{credentials.Identity: b}, err
+}
+
+// indexKeys returns the bytes of all identity keys of a name, by their public keys. It also returns an error if it has
+// left out a damaged one.
+func indexKeys(parts credentials.Files, name string) (keys map[[32]byte][]byte, damage error) {
+	keys = map[[32]byte][]byte{}
 	for part, b := range parts {
 		if !credentials.IsIdentityKey(part) {
 			continue
 		}
-		if holder, found, _, err := envelope.PublicIdentity(b); err != nil || holder == name && found == key {
-			return b, err
+		if holder, key, _, err := envelope.PublicIdentity(b); err != nil {
+			damage = err
+		} else if holder == name {
+			keys[key] = b
 		}
 	}
-	return nil, nil
+	return keys, damage
 }
 
 // ReadPublic reads the name and the public key from a key file or a credentials file. It needs no passphrase.

@@ -18,6 +18,8 @@ import (
 const (
 	// switchEvery is how often a client with a prepared key looks for the switch.
 	switchEvery = 2 * time.Second
+	// FollowWithin is how soon after a switch such a client has stopped creating mailboxes with the former key.
+	FollowWithin = 2*switchEvery + time.Second
 	// probeEvery is how often a receiver looks whether its key is outdated.
 	probeEvery = 15 * time.Second
 )

@@ -40,6 +40,7 @@ func (h *Holder) Start(runner transport.Runner) {
 	}
 	if h.watchesKey {
 		runner.Go(func() { h.watchOwnKey(runner.Context()) })
+		runner.Go(func() { h.watchSwitch(runner.Context()) })
 	}
 }
 

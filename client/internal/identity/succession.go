@@ -3,6 +3,7 @@ package identity
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
@@ -22,8 +23,14 @@ func (h *Holder) HasSwitched() bool { return h.present.Load() != nil }
 // ExpectsSwitch reports whether the client has a prepared key, or takes whatever key its file gets.
 func (h *Holder) ExpectsSwitch() bool { return h.prepared.Load() != nil || h.config.FollowsAnyKey }
 
-// SetHeir names the identity to which the client is transferring its mailboxes. nil ends the transfer.
-func (h *Holder) SetHeir(next *envelope.Identity) { h.heir.Store(next) }
+// IsPreparedKey reports whether the client would switch to a key.
+func (h *Holder) IsPreparedKey(key [32]byte) bool {
+	next := h.prepared.Load()
+	return next != nil && next.PublicKey() == key
+}
+
+// SetHeirs names the keys through which the client is transferring its mailboxes. nil ends the transfer.
+func (h *Holder) SetHeirs(later []*envelope.Identity) { h.heirs.Store(&later) }
 
 // switchIdentityLocked makes the client continue with another key. Subscriptions read the keys of their mailboxes again
 // when they reconnect.
@@ -51,6 +58,10 @@ func (h *Holder) switchToPrepared(key [32]byte, at time.Time) {
 	h.config.Former.Add(former)
 	h.yielded.Store(former)
 	h.switchIdentityLocked(next)
+	select {
+	case h.switched <- struct{}{}:
+	default:
+	}
 }
 
 // FollowClaim switches to the prepared key if a claim shows that it has succeeded the present one.
@@ -69,7 +80,7 @@ func (h *Holder) LookForSwitch(ctx context.Context, fresh time.Duration) {
 	if next == nil || h.host.Now().Sub(time.Unix(0, h.lookedAt.Load())).Abs() < fresh {
 		return
 	}
-	if at, found := h.FindSwitch(ctx, next.PublicKey()); found {
+	if at, found := h.FindSwitch(ctx, h.Identity().PublicKey(), next.PublicKey()); found {
 		h.switchToPrepared(next.PublicKey(), at)
 	}
 	if h.host.Principal() != "" { // Otherwise no node has answered yet.
@@ -77,8 +88,8 @@ func (h *Holder) LookForSwitch(ctx context.Context, fresh time.Duration) {
 	}
 }
 
-// FindSwitch returns when a key has succeeded the client's, as far as it can find that out now.
-func (h *Holder) FindSwitch(ctx context.Context, next [32]byte) (at time.Time, found bool) {
+// FindSwitch returns when one key of the client's name has succeeded another, as far as it can find that out now.
+func (h *Holder) FindSwitch(ctx context.Context, former, next [32]byte) (at time.Time, found bool) {
 	asking, stop := context.WithTimeout(ctx, names.LookupTimeout)
 	defer stop()
 	var page wire.KeyLookupReply
@@ -87,7 +98,7 @@ func (h *Holder) FindSwitch(ctx context.Context, next [32]byte) (at time.Time, f
 	if h.host.ToSlot(asking, 0, lookup, &page) == nil && len(page.Items) > 0 &&
 		h.host.ToSlot(asking, wire.SlotOf(page.Items[0].Name), &wire.Resolve{Name: page.Items[0].Name}, &shown) == nil {
 		claim := pinstore.NewClaim(h.Name(), next, "", shown.Lineage())
-		if own, found := claim.AsFormer(h.Identity().PublicKey()); found {
+		if own, found := claim.AsFormer(former); found {
 			return own.Replaced, true
 		}
 	}
@@ -104,11 +115,11 @@ func (h *Holder) CheckNotSealedToNext(ctx context.Context, mailbox [16]byte, sea
 		clear(opened)
 		return err == nil
 	}
-	if opens(h.heir.Load()) {
+	if heirs := h.heirs.Load(); heirs != nil && slices.ContainsFunc(*heirs, opens) {
 		return errs.New(errs.CodeBadSeal, nil, "the mailbox's keys are sealed to the next identity key")
 	}
 	if next := h.prepared.Load(); opens(next) {
-		at, found := h.FindSwitch(ctx, next.PublicKey())
+		at, found := h.FindSwitch(ctx, h.Identity().PublicKey(), next.PublicKey())
 		if !found { // This is the first mailbox.
 			at = h.host.Now()
 		}

@@ -2,9 +2,11 @@ package mailboxkeys
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
+	"github.com/sealmq/sealmq/client/internal/keystore"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -28,21 +30,64 @@ func (o *Owner) CheckRekeyClock(ctx context.Context) error {
 	return nil
 }
 
-// CheckCanHandOver returns an error unless the mailbox stores its private keys in the cluster.
-func (k *Keeper) CheckCanHandOver(ctx context.Context) error {
+// CheckCanHandOver returns an error unless the client's own mailbox stores its private keys in the cluster. opens is
+// false if an interrupted attempt has sealed them to another identity key.
+func (k *Keeper) CheckCanHandOver(ctx context.Context) (opens bool, err error) {
+	if k.isSealedInClusterOnly(ctx) {
+		return true, nil
+	}
 	known, err := k.resolveMailbox(ctx)
-	if err != nil {
+	if err == nil && k.Owns(known) {
+		var ring *keystore.Ring
+		ring, err = k.LoadRing(ctx, known)
+		if err == nil && (known.Keys != wire.KeysCluster || keysAreLocal(known, ring)) {
+			return false, localKeysError(k.name)
+		}
+		opens = err == nil
+	}
+	// A host with the prepared key may just have transferred the mailbox.
+	if errs.Is(err, errs.CodeBadSeal) || errs.Is(err, errs.CodeKeyChanged) || errors.Is(err, errKeyChanging) {
+		return false, nil
+	}
+	return opens, err
+}
+
+// isSealedInClusterOnly reports whether the only keyring is the cluster's, and opens with the present identity key.
+// That is the usual case, and saves expanding the private keys.
+func (k *Keeper) isSealedInClusterOnly(ctx context.Context) bool {
+	var shown wire.ResolveReply
+	if k.askLeader(ctx, &wire.Resolve{Name: k.name}, &shown) != nil || shown.Keys() != wire.KeysCluster {
+		return false
+	}
+	if local, err := k.store.Look(shown.ID); local != nil || err != nil {
+		return false
+	}
+	var stored wire.KeyringReply
+	ref := wire.MailboxRef{Slot: wire.SlotOf(k.name), ID: shown.ID}
+	if k.askLeader(ctx, &wire.KeyringGet{Mailbox: ref}, &stored) != nil {
+		return false
+	}
+	opened, err := k.host.Identity().OpenKeyring(shown.ID, stored.Keyring)
+	clear(opened)
+	return err == nil
+}
+
+// CheckCanInherit returns an error unless the client can take the mailbox over with its private keys.
+func (k *Keeper) CheckCanInherit(ctx context.Context) error {
+	known, err := k.resolveMailbox(ctx)
+	if err != nil || known.Record == nil || k.Owns(known) {
 		return err
 	}
-	// After an interrupted attempt, the keys are sealed to the next identity key.
-	ring, err := k.LoadRing(ctx, known)
-	if err != nil && !errs.Is(err, errs.CodeBadSeal) {
-		return err
-	}
-	if known.Keys != wire.KeysCluster || err == nil && keysAreLocal(known, ring) {
+	if known.Keys != wire.KeysCluster {
 		return localKeysError(k.name)
 	}
-	return nil
+	before := *known
+	before.reclaims = true
+	kept, err := k.fetchRing(ctx, &before)
+	if err == nil && kept.staysLocal {
+		return localKeysError(k.name)
+	}
+	return err
 }
 
 // localKeysError returns the error for a rekey that cannot transfer a mailbox with keys=local.
@@ -53,40 +98,34 @@ func localKeysError(name string) error {
 	return e
 }
 
-// HandOver gives the mailbox to the identity key of next, which is the other client's keeper of the same mailbox. It
-// also finishes what an earlier call has begun.
-func (k *Keeper) HandOver(ctx context.Context, next *Keeper) error {
-	err := k.tryHandOver(ctx, next)
-	if errs.Is(err, errs.CodeKeyChanged) { // A host with the prepared key may just have transferred it.
-		return k.tryHandOver(ctx, next)
-	}
-	return err
-}
-
-// tryHandOver makes one attempt to give the mailbox, with its keys and labels, to the identity key of next.
-func (k *Keeper) tryHandOver(ctx context.Context, next *Keeper) error {
-	known, err := next.box.FetchView(ctx)
-	if err != nil || known.Record == nil { // The mailbox may have been created anew meanwhile.
+// Inherit takes the mailbox over from a former key of the identity, with its keys and labels. It also finishes what an
+// earlier call has begun. predecessor is the key that the client's has succeeded.
+func (k *Keeper) Inherit(ctx context.Context, predecessor [32]byte) error {
+	known, err := k.box.FetchView(ctx)
+	switch {
+	case err != nil || known.Record == nil: // The mailbox may have been created anew meanwhile.
 		return err
-	}
-	if next.Owns(known) {
-		if err := next.box.InheritLabels(ctx, known, k.host.Identity().PublicKey()); err != nil {
+	case k.Owns(known):
+		if err := k.box.InheritLabels(ctx, known, predecessor); err != nil {
 			return err
 		}
-		_, err = next.RenewSignatures(ctx, known)
+		_, err = k.RenewSignatures(ctx, known)
 		return err
-	}
-	own, err := k.box.FetchView(ctx)
-	if err != nil || !k.Owns(own) {
-		return err
-	}
-	// After an interrupted attempt, the keys are sealed to the next identity key.
-	ring, err := k.LoadRing(ctx, own)
-	if err != nil && !errs.Is(err, errs.CodeBadSeal) {
-		return err
-	}
-	if err == nil && keysAreLocal(own, ring) {
+	case !k.host.IsFormerKey(known.Signer.Key): // The caller's next listing reports it, unless it has another owner.
+		return nil
+	case known.Keys != wire.KeysCluster:
 		return localKeysError(k.name)
 	}
-	return next.TakeOver(ctx, known, k.host.Identity().PublicKey(), ring)
+	return k.takeOver(ctx, known)
+}
+
+// ContinueSwitch takes the mailbox over if it still has the key from which the client has switched. It leaves
+// keys=local to the hosts that receive, because this one may lack the keys.
+func (k *Keeper) ContinueSwitch(ctx context.Context) error {
+	known, err := k.box.FetchView(ctx)
+	if err != nil || known.Record == nil || known.Keys != wire.KeysCluster || !k.host.HasYielded(known.Signer.Key) {
+		return err
+	}
+	_, err = k.ResumeOwnership(ctx, known)
+	return err
 }

@@ -149,13 +149,8 @@ func (k *Keeper) fetchRing(ctx context.Context, known *View) (*fetchedRing, erro
 		}
 	}
 	closed := false
-	switch {
-	case unread == nil || !known.reclaims:
-	case known.inherits != nil:
-		ring, unread = known.inherits.Clone(), nil
-	case known.former == [32]byte{}: // they were sealed to an identity key that is saved, or lost
-		ring, unread = k.host.OpenFormerRing(known.Record.Owner().Key, id, reply.Keyring)
-		if unread != nil {
+	if unread != nil && known.reclaims {
+		if ring, unread = k.openInheritedRing(known, reply.Keyring, local); unread != nil {
 			return nil, unread
 		}
 		closed = ring == nil
@@ -174,6 +169,9 @@ func (k *Keeper) fetchRing(ctx context.Context, known *View) (*fetchedRing, erro
 	if !follows {
 		return &fetchedRing{local: local, ring: local, closed: closed, staysLocal: true}, nil
 	}
+	if closed && !known.abandonsKeys {
+		return nil, k.closedRingError()
+	}
 	// Either copy is enough: the other one is written anew.
 	switch {
 	case err != nil && (unread != nil || reply.Version == 0):
@@ -183,7 +181,7 @@ func (k *Keeper) fetchRing(ctx context.Context, known *View) (*fetchedRing, erro
 	case unread != nil && (local == nil || known.Record == nil ||
 		isForeign(known.Record, local, known.Clocks.Earliest())):
 		e := errs.New(errs.CodeBadSeal, unread, "cannot decrypt the mailbox keys that are stored in the cluster")
-		e.Hint = "If sealmq id rekey was interrupted on a host of this service, run it again on that host"
+		e.Hint = interruptedRekeyHint
 		return nil, e
 	case unread != nil:
 		k.log.Warn("cannot decrypt the mailbox keys in the cluster; replacing them with the local copy",

@@ -22,8 +22,12 @@ type Host interface {
 	HasYielded(key [32]byte) bool
 	// CheckNotSealedToNext returns an error if a rekey that is under way has sealed a keyring to the next key.
 	CheckNotSealedToNext(ctx context.Context, mailbox [16]byte, sealed []byte) error
-	// OpenFormerRing opens a keyring that is sealed to a former key. It returns nil if the client lacks that key.
-	OpenFormerRing(key [32]byte, mailbox [16]byte, sealed []byte) (*keystore.Ring, error)
+	// OpenFormerRing tries all the client's other identity keys on a keyring, beginning with the likely one. It returns
+	// nil if none opens it, and otherwise that key too. have is for [keystore.ParseRing].
+	OpenFormerRing(likely [32]byte, mailbox [16]byte, sealed []byte, have ...*keystore.Ring,
+	) (*keystore.Ring, [32]byte, error)
+	// Follows reports whether a key is later than another in the identity's own lineage.
+	Follows(key, earlier [32]byte) bool
 	// CheckMayOwn returns an error if the client cannot have mailboxes with keys.
 	CheckMayOwn() error
 	Principal() string

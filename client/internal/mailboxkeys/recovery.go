@@ -49,7 +49,8 @@ func (k *Keeper) fetchKeptRings(ctx context.Context, known *View) (rings []*keys
 		if !found {
 			break
 		}
-		ring, err := k.host.OpenFormerRing(key, known.Ref.ID, reply.Keyring)
+		// The nodes name the key in the record, but an interrupted rekey may have sealed the keyring to the next one.
+		ring, _, err := k.host.OpenFormerRing(key, known.Ref.ID, reply.Keyring)
 		if err != nil {
 			return nil, err
 		}

@@ -2,6 +2,7 @@ package mailboxkeys
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
@@ -57,8 +58,11 @@ func (k *Keeper) HadTakenOver(ctx context.Context, known *View) (bool, error) {
 // takeBack takes the mailbox over from a former key of the identity, without anybody having asked for it. That replaces
 // the keyring in the cluster, so it refuses while messages wait that the saved former key could still open.
 func (k *Keeper) takeBack(ctx context.Context, known *View) error {
+	if k.host.HasYielded(known.Signer.Key) { // If the keyring does not open, a further rekey is taking the mailbox.
+		return k.takeOver(ctx, known)
+	}
 	before := *known
-	before.reclaims = true
+	before.reclaims, before.abandonsKeys = true, true
 	if !k.host.IsFormerKey(known.Signer.Key) {
 		before.SignedTTL = 0 // a node can make up an identity that was lost
 	} else if known.Keys == wire.KeysCluster {
@@ -79,7 +83,7 @@ func (k *Keeper) takeBack(ctx context.Context, known *View) error {
 			}
 		}
 	}
-	return k.TakeOver(ctx, &before, [32]byte{}, nil)
+	return k.takeOver(ctx, &before)
 }
 
 // ReclaimMailbox publishes a key record of this identity in place of another identity's. It returns false if there is
@@ -93,12 +97,25 @@ func (k *Keeper) ReclaimMailbox(ctx context.Context) (bool, error) {
 		_, err = k.RenewSignatures(ctx, known) // an earlier attempt may have stopped before that
 		return false, err
 	}
-	return true, k.TakeOver(ctx, known, [32]byte{}, nil)
+	err = k.takeOver(ctx, known)
+	if !errors.Is(err, errClosedRing) || k.host.HasYielded(known.Signer.Key) {
+		return true, err
+	}
+	before := *known
+	before.abandonsKeys = true
+	if err := k.takeOver(ctx, &before); err != nil {
+		return true, err
+	}
+	if known.MayReplace {
+		k.host.Warn(k.name, "no key of this identity opens the earlier keyring, which the cluster keeps. If another "+
+			"copy of the credentials has the key, recover the messages: sealmq mailbox reclaim --yes --former-key FILE")
+	}
+	return true, nil
 }
 
-// TakeOver makes this identity the owner of the mailbox in place of the one that the key record names. If that one is
-// not lost, it leaves its private keys, and what waits can still be opened.
-func (k *Keeper) TakeOver(ctx context.Context, known *View, former [32]byte, keys *keystore.Ring) error {
+// takeOver makes this identity the owner of the mailbox in place of the one that the key record names. It inherits the
+// private keys, so that what waits can still be opened. Every transfer of a mailbox goes through it.
+func (k *Keeper) takeOver(ctx context.Context, known *View) error {
 	if !known.MayReplace && !k.host.IsFormerKey(known.Signer.Key) {
 		e := errs.New(errs.CodePermissionDenied, nil,
 			"the mailbox owner's key has not signed this key as its successor")
@@ -110,7 +127,7 @@ func (k *Keeper) TakeOver(ctx context.Context, known *View, former [32]byte, key
 		return err
 	}
 	before := *known
-	before.reclaims, before.former, before.inherits = true, former, keys
+	before.reclaims = true
 	next, err := k.RotateIfDue(ctx, &before, envelope.PolicySealed)
 	if err != nil {
 		return err
@@ -139,15 +156,46 @@ func (k *Keeper) checkStillOwner(ctx context.Context, known *View, sealed []byte
 	return err
 }
 
-func errNewIdentity() error { return errs.Unreachable(nil, "the identity has a new key") }
+var (
+	errKeyChanging = errors.New("the identity has a new key")
+	errClosedRing  = errors.New("they are sealed to an identity key that this client does not have")
+)
+
+func errNewIdentity() error { return errs.Unreachable(errKeyChanging, "") }
+
+const interruptedRekeyHint = "If sealmq id rekey was interrupted, run it again with the newest copy of the " +
+	"credentials file or the identity's directory, which has the next key"
+
+// LastResortHint is for a rekey whose credentials lack a key that is in use.
+const LastResortHint = "Only if no copy with that key works any more, replace all keys: sealmq service update FILE " +
+	"--stolen"
+
+// closedRingError returns the error of a transfer that would have to abandon the mailbox's keyring.
+func (k *Keeper) closedRingError() error {
+	e := errs.New(errs.CodeBadSeal, errClosedRing, "cannot decrypt the mailbox keys that are stored in the cluster")
+	e.Hint = interruptedRekeyHint + ". " + LastResortHint
+	return e
+}
+
+// openInheritedRing opens the keyring of a mailbox that the client is taking over, or returns nil. After an interrupted
+// rekey, it is sealed to a later key than the one in the record. Of a keyring that any other key opens, only the
+// private keys count, because a thief of an old key must not choose the owner's settings.
+func (k *Keeper) openInheritedRing(known *View, sealed []byte, local *keystore.Ring) (*keystore.Ring, error) {
+	owner := known.Record.Owner().Key
+	ring, opener, err := k.host.OpenFormerRing(owner, known.Ref.ID, sealed, local, k.cached.Load())
+	if ring == nil || opener == owner || k.host.Follows(opener, owner) {
+		return ring, err
+	}
+	return &keystore.Ring{Mailbox: ring.Mailbox, Name: ring.Name, Keys: ring.Keys}, nil
+}
 
 // markInherited marks the keys of the identity that this client replaces, so that they open what was sealed to that
 // identity and are not published again.
 func (v *View) markInherited(k *keystore.Ring) *keystore.Ring {
-	if v.reclaims && v.former == ([32]byte{}) && v.Record != nil {
+	if v.reclaims && v.Record != nil {
 		return k.FormerlyOf(v.Record)
 	}
-	return k.Formerly(v.former)
+	return k
 }
 
 // NeedsFormerKey returns the error for messages that only a former key can open.

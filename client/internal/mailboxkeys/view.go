@@ -43,11 +43,10 @@ type View struct {
 	ReplyOnly   bool             // see pinstore.OwnerClaim
 	MayReplace  bool             // the nodes let this identity take the mailbox over without a lineage
 
-	// reclaims is set while this client makes itself the owner in place of an identity that is lost.
+	// reclaims is set while this client makes itself the owner in place of another identity key.
 	reclaims bool
-	// former is that identity's key, and inherits its private keys, if it is not lost and only gives way.
-	former   [32]byte
-	inherits *keystore.Ring
+	// abandonsKeys lets it begin an empty keyring if none of its identity keys opens the present one.
+	abandonsKeys bool
 	// releasesKeys is set while this client carries out its own command keys=cluster.
 	releasesKeys bool
 	// imported has the private keys that an export has brought, sealed to the identity.
@@ -135,7 +134,11 @@ func (v *View) LearnExtension(signed []byte) {
 	if signed == nil || v.Record == nil {
 		return
 	}
-	v.Extends = v.Record.Extend(signed) == nil || slices.ContainsFunc(v.Signer.Keys(), func(key [32]byte) bool {
+	err, keys := v.Record.Extend(signed), v.Signer.Keys()
+	if errors.Is(err, envelope.ErrSignature) { // Only the former keys are left.
+		keys = keys[1:]
+	}
+	v.Extends = err == nil || slices.ContainsFunc(keys, func(key [32]byte) bool {
 		return envelope.VerifyExtension(signed, key, v.Ref.ID) == nil
 	})
 }

@@ -31,6 +31,8 @@ type Config struct {
 	KnownOnly  bool // Senders that are not pinned are refused.
 	Offline    bool // The client reads an export, and has no cluster.
 	Unverified bool // An offline client also accepts senders that have neither a signature nor a pin.
+	// HasKey, if set, reports whether the client has saved another key of its own name.
+	HasKey func([32]byte) bool
 }
 
 // Directory looks up what organisations have signed about names, and judges claims by it.

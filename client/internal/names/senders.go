@@ -45,7 +45,7 @@ func (d *Directory) JudgeSender(ctx context.Context, sender *pinstore.Claim, in 
 		j.Acceptance = d.extendOwnOverlap(ctx, sender.Accept(s), sender, &self)
 		return j
 	}
-	// Any other key with the client's own name counts only as one that was lost and replaced.
+	// Any other key with the client's own name counts only as one that was lost and replaced, or that it has saved.
 	j = d.judgeOtherKey(ctx, sender, &self, now)
 	j.Late = sender.Namesake()
 	if j.Trust != pinstore.TrustFormer && (j.Refused == nil || j.Refused.Code == errs.CodeKeyChanged) {
@@ -62,7 +62,7 @@ func (d *Directory) judgeOtherKey(ctx context.Context, sender, self *pinstore.Cl
 		j.Refused = failed
 		return j
 	}
-	claim.Self = self
+	claim.Self, claim.Saved = self, self != nil && d.HasKey != nil && d.HasKey(sender.Key)
 	signed := claim.Verdict.Signed
 	if signed != nil {
 		j.Expires = earlier(j.Expires, signed.Until)

@@ -20,15 +20,15 @@ func (d *Directory) FindSigningTime(ctx context.Context, key [32]byte) (since ti
 	return time.Time{}, false
 }
 
-// CheckSoleSuccessor returns an error if the organisation has replaced the client's key with another than next.
+// CheckSoleSuccessor returns an error if the organisation has replaced the client's key with one that is not among later.
 // Receivers take a second successor of one key for a theft, and block the name.
-func (d *Directory) CheckSoleSuccessor(ctx context.Context, next [32]byte) error {
+func (d *Directory) CheckSoleSuccessor(ctx context.Context, later ...[32]byte) error {
 	signed, failed := d.findOwnStatements(ctx, false)
 	if failed != nil && failed.Retryable {
 		return failed
 	}
 	self := d.ownClaim()
-	if v := org.Judge(signed, self.Name, append(self.Keys(), next), d.host.Now()); !v.Other || !v.EverSigned() {
+	if v := org.Judge(signed, self.Name, append(self.Keys(), later...), d.host.Now()); !v.Other || !v.EverSigned() {
 		return nil
 	}
 	e := errs.New(errs.CodeKeyChanged, nil, "the organisation has already replaced this identity's key")

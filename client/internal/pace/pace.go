@@ -63,12 +63,23 @@ func WhileAnswered(ctx context.Context) (_ context.Context, answered, stop func(
 // SeveralAtOnce calls do with each item, so that some work while others wait for nodes and disks.
 func SeveralAtOnce[T any](items []T, do func(T)) {
 	const several = 8
+	AtOnce(several, items, func(item T) bool {
+		do(item)
+		return true
+	})
+}
+
+// AtOnce calls do with the items in their order, in at most limit goroutines. It begins no further call once one has
+// returned false.
+func AtOnce[T any](limit int, items []T, do func(T) (goOn bool)) {
 	var taken atomic.Int64
 	var all sync.WaitGroup
-	for range min(several, len(items)) {
+	for range min(limit, len(items)) {
 		all.Go(func() {
 			for n := taken.Add(1); n <= int64(len(items)); n = taken.Add(1) {
-				do(items[n-1])
+				if !do(items[n-1]) {
+					taken.Store(int64(len(items)))
+				}
 			}
 		})
 	}

@@ -195,10 +195,15 @@ func (c *Claim) awaitsSignature() *errs.Error {
 	return e
 }
 
-// refuseFormer is Replaced for a key that was replaced at a known time.
+// refuseFormer is Replaced for an owner whose key was replaced at a known time. While a rekey may still be transferring
+// the mailbox, callers retry.
 func (c *Claim) refuseFormer(replaced time.Time) *errs.Error {
 	e := c.Replaced()
+	e.Hint = "If the owner's switch to its new key was interrupted, it must repeat: sealmq --context FILE id " +
+		"rekey --switch --yes. After any other rekey, it runs: sealmq mailbox reclaim --yes. Otherwise a host " +
+		"still uses the old identity.key, or that key was stolen"
 	if time.Since(replaced) < envelope.ClockSkew {
+		e.Retryable = true
 		e.Err = markedError{e.Err.(*NameError), []error{ErrJustReplaced}}
 	}
 	return e

@@ -25,6 +25,8 @@ type SenderClaim struct {
 	// Self is the client's own claim if the sender has its name. The client then knows that the sender's key is not
 	// the present one, so a node must show the statement that has replaced it.
 	Self *Claim
+	// Saved is set if the client has the sender's private key among its own. It then judges the key as a partner does.
+	Saved bool
 
 	// Unsigned is set if the client requires the organisation's signature, and has no valid one. It is the error for
 	// the messages that are refused for that reason.
@@ -56,7 +58,7 @@ func (p *Store) JudgeSender(ctx context.Context, c *SenderClaim) (a Acceptance, 
 
 // judgeSender lets a person's decisions overrule the organisation and the pins.
 func (all *pinned) judgeSender(c *SenderClaim) (Acceptance, pinChange, error) {
-	if c.Self != nil && (!c.wasReplaced() || c.sharesKeyWith(c.Self)) {
+	if c.Self != nil && !c.Saved && (!c.wasReplaced() || c.sharesKeyWith(c.Self)) {
 		return Acceptance{}, nil, c.Namesake()
 	}
 	a, change, err := all.judgeByEvidence(c)

@@ -251,11 +251,12 @@ func (a *App) ClientOptions() (o client.Options, err error) {
 	return o, nil
 }
 
-// Connect returns a client for the context and identity of this invocation. The caller closes it.
-func (a *App) Connect(ctx context.Context) (*client.Client, error) {
+// ClientOptionsWithEvents is [App.ClientOptions] for a client that reports to the terminal, as that of [App.Connect]
+// does.
+func (a *App) ClientOptionsWithEvents() (client.Options, error) {
 	o, err := a.ClientOptions()
 	if err != nil {
-		return nil, err
+		return o, err
 	}
 	o.SessionFor = 2 * time.Minute // each invocation that sends opens a session, which the cluster keeps for that long
 	if a.Out.Verbose {
@@ -263,14 +264,23 @@ func (a *App) Connect(ctx context.Context) (*client.Client, error) {
 		level.Set(slog.LevelDebug)
 		o.Logger = NewLogger(a.Out.Stderr, "auto", &level)
 	}
-	ctx, cancel := a.Request(ctx)
-	defer cancel()
 	refused := refusedFor
 	if a.waits {
 		refused = a.Timeout
 	}
 	o.GiveUpRefused, o.OnEvent = max(refused, 1), a.sayEvent
 	o.Propagate = a.Propagate
+	return o, nil
+}
+
+// Connect returns a client for the context and identity of this invocation. The caller closes it.
+func (a *App) Connect(ctx context.Context) (*client.Client, error) {
+	o, err := a.ClientOptionsWithEvents()
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := a.Request(ctx)
+	defer cancel()
 	c, err := client.Connect(ctx, o)
 	if err != nil {
 		return nil, a.adviseFirstStart(err)

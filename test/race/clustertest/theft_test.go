@@ -98,7 +98,7 @@ func TestRunningPartnerLeavesTheThiefsKey(t *testing.T) {
 		Check(t, files.WriteFile(s.path("copy"), Try(files.ReadFile(s.path("billing"))).In(t), 0o600))
 		f := Try(service.Open(s.path("copy"))).In(t)
 		defer f.Close()
-		Try(f.Rekey(ctx, s.billing, client.FromCredentials(f.Parts.Marshal()))).In(t)
+		Try(f.Rekey(ctx, client.FromCredentials(f.Parts.Marshal()))).In(t)
 		s.send(s.shop, "billing", "to the thief")
 
 		owner := s.replaceStolen()
@@ -120,7 +120,7 @@ func TestUnsignedKeyIsRevokedUnderABlock(t *testing.T) {
 		f := Try(service.Open(s.path("billing"))).In(t)
 		defer f.Close()
 		rekey := func() [32]byte {
-			Try(f.Rekey(ctx, s.start("billing"), client.FromCredentials(f.Parts.Marshal()))).In(t)
+			Try(f.Rekey(ctx, client.FromCredentials(f.Parts.Marshal()))).In(t)
 			return Try(s.Admin.ShowMailbox(ctx, "billing")).In(t).OwnerKey
 		}
 		stolen := [][32]byte{Try(s.Admin.ShowMailbox(ctx, "billing")).In(t).OwnerKey, rekey(), rekey()}

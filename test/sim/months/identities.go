@@ -27,10 +27,11 @@ var (
 // A service sends to all mailboxes, and may own some.
 type service struct {
 	*world.Identity
-	key      *lifetimes.Key
-	former   []*lifetimes.Key
-	next     *lifetimes.Key // of a prepared rekey
-	lostKeys []string       // the files of those that it has lost
+	key        *lifetimes.Key
+	former     []*lifetimes.Key
+	next       *lifetimes.Key // of a prepared rekey
+	passedOver int            // prepared keys that were never used, but are steps of its lineage
+	lostKeys   []string       // the files of those that it has lost
 
 	earlier *file // from before its last new key
 	stolen  *file
@@ -46,6 +47,15 @@ type service struct {
 
 func (s *service) keys() []*lifetimes.Key { return append(slices.Clone(s.former), s.key) }
 
+// mayRekey reports whether partners could follow a further change of the service's key.
+func (s *service) mayRekey() bool {
+	steps := len(s.former) + s.passedOver
+	if s.next != nil {
+		steps++
+	}
+	return steps < world.MaxRekeys
+}
+
 // noteNewKey records the key that is in the directory of s.
 func (r *run) noteNewKey(s *service) {
 	if s.key != nil {
@@ -57,6 +67,8 @@ func (r *run) noteNewKey(s *service) {
 	s.key = &lifetimes.Key{Name: s.Name, Public: public}
 	if s.next != nil && s.next.Public == public {
 		s.key = s.next
+	} else if s.next != nil {
+		s.passedOver++
 	}
 	s.next = nil
 }

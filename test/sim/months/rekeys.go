@@ -9,7 +9,6 @@ import (
 	"github.com/sealmq/sealmq/manage/ca"
 	services "github.com/sealmq/sealmq/manage/service"
 	"github.com/sealmq/sealmq/test/sim/lifetimes"
-	"github.com/sealmq/sealmq/test/sim/world"
 )
 
 // rekeyAtOnce gives a service a key that none of its hosts has. The organisation may not sign that key.
@@ -42,7 +41,7 @@ func (r *run) rekeyInSteps() {
 
 // changeKey makes a change of a service's key while programs send and work.
 func (r *run) changeKey(s *service, change func()) {
-	if len(s.former) >= world.MaxRekeys {
+	if !s.mayRekey() {
 		return
 	}
 	defer r.workAcross(s)()
@@ -85,12 +84,7 @@ func (r *run) rekey(s *service) {
 }
 
 func (r *run) rekeyFile(f *services.File, o client.Options) error {
-	c, err := client.Connect(r.ctx, o)
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-	_, err = f.Rekey(r.ctx, c, o)
+	_, err := f.Rekey(r.ctx, o)
 	return err
 }
 

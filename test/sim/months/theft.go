@@ -18,7 +18,6 @@ import (
 	"github.com/sealmq/sealmq/manage/ca"
 	services "github.com/sealmq/sealmq/manage/service"
 	"github.com/sealmq/sealmq/test/sim/lifetimes"
-	"github.com/sealmq/sealmq/test/sim/world"
 )
 
 var (
@@ -32,7 +31,7 @@ func (r *run) loseFileToThief() { r.remedyTheft(r.anyLasting()) }
 // remedyTheft follows the runbook for a stolen credentials file, and sometimes lifts the block afterwards. It reports
 // whether the theft has happened.
 func (r *run) remedyTheft(s *service) bool {
-	if !r.world.Credentials || len(s.former) >= world.MaxRekeys {
+	if !r.world.Credentials || !s.mayRekey() {
 		return false
 	}
 	defer r.workAcross(s)()

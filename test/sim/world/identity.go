@@ -100,18 +100,7 @@ const MaxRekeys = 8
 
 // Rekey is one run of "sealmq id rekey".
 func (id *Identity) Rekey(ctx context.Context) error {
-	next, err := rekey.Begin(id.Dir, id.Name)
-	if err != nil {
-		return err
-	}
-	c, err := client.Connect(ctx, id.Options())
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-	if _, err = rekey.HandOver(ctx, c, id.Options(), next); err == nil {
-		_, err = rekey.Finish(id.Dir, next)
-	}
+	_, err := rekey.ReplaceIn(ctx, id.Dir, id.Options(), client.RekeyOptions{})
 	return err
 }
 

@@ -21,6 +21,7 @@ import (
 	"github.com/sealmq/sealmq/manage/provision"
 	"github.com/sealmq/sealmq/manage/rekey"
 	"github.com/sealmq/sealmq/manage/renewal"
+	"github.com/sealmq/sealmq/manage/service"
 	"github.com/sealmq/sealmq/manage/tree"
 )
 
@@ -369,19 +370,13 @@ func (i *idCommand) rekey() *cobra.Command {
 			case i.usesCredentials():
 				return i.rekeyCredentials(cmd.Context(), dir)
 			}
-			id, err := rekey.Begin(dir, old.Name)
+			r, err := i.rekeyDirectory(cmd.Context(), dir)
 			if err != nil {
 				return err
 			}
-			d := api.IdentityOf(old.Name, id.PublicKey())
-			if d.Reclaimed, err = i.handOver(cmd.Context(), filepath.Base(dir), id); err != nil {
-				return fail.WithHint(err,
-					"the old key remains in use until the rekey completes: run this command again")
-			}
-			if d.FormerKeyFile, err = rekey.Finish(dir, id); err != nil {
-				return err
-			}
-			i.signSuccessor(cmd.Context(), dir, id)
+			d := api.IdentityOf(old.Name, r.Identity.PublicKey())
+			d.Reclaimed, d.FormerKeyFile = r.Mailboxes, r.FormerKeyFile
+			i.signSuccessor(cmd.Context(), dir, r.Identity)
 			i.Out.Say("earlier backups and exports can be opened only with the former key, %s, which is saved in %s",
 				old.Fingerprint, d.FormerKeyFile)
 			i.Out.Say("create a new backup (sealmq backup create), and keep that key file for as long as you need " +
@@ -404,16 +399,14 @@ func (i *idCommand) signSuccessor(ctx context.Context, dir string, id *envelope.
 	}.Sign(ctx)
 }
 
-// handOver gives the mailboxes of an identity to its next key.
-func (i *idCommand) handOver(ctx context.Context, name string, next *envelope.Identity) (names []string, err error) {
-	a := i.actAs(name)
-	file, err := a.ContextFile()
+// rekeyDirectory replaces the key of the identity in dir.
+func (i *idCommand) rekeyDirectory(ctx context.Context, dir string) (r rekey.Replaced, err error) {
+	o, err := i.actAs(filepath.Base(dir)).ClientOptionsWithEvents()
 	if err != nil {
-		return nil, err
+		return r, err
 	}
-	err = a.With(ctx, func(ctx context.Context, c *client.Client) error {
-		names, err = rekey.HandOver(ctx, c, client.FromContext(file).As(name), next)
-		return err
-	})
-	return names, err
+	ctx, stop := cli.UntilSignal(ctx)
+	defer stop()
+	r, err = rekey.ReplaceIn(ctx, dir, o, i.RekeyOptions())
+	return r, service.AdviseRepeat(err, "the old key remains in use until the rekey completes: run this command again")
 }

@@ -2,7 +2,6 @@ package access
 
 import (
 	"context"
-	"errors"
 	"os"
 	"path/filepath"
 
@@ -112,24 +111,36 @@ func protectCredentials(path string, sealed bool, ask func() ([]byte, error), ne
 	return f.SetPassphrase(present, next)
 }
 
-func (i *idCommand) rekeyCredentials(ctx context.Context, path string) error {
+// changeKey runs a change of the key in a credentials file, and describes the result.
+func (i *idCommand) changeKey(ctx context.Context, path string,
+	change func(*service.File, context.Context, client.Options) ([]string, error),
+) (d api.Identity, err error) {
+	o, err := i.ClientOptionsWithEvents()
+	if err != nil {
+		return d, err
+	}
 	f, err := service.Open(path)
 	if err != nil {
-		return err
+		return d, err
 	}
 	defer f.Close()
-	var mailboxes []string
-	if err := i.With(ctx, func(ctx context.Context, c *client.Client) (err error) {
-		mailboxes, err = f.Rekey(ctx, c, client.FromContext(path))
-		return err
-	}); err != nil {
-		return fail.WithHint(err, "the old key remains in use until the rekey completes: run this command again")
+	ctx, stop := cli.UntilSignal(ctx)
+	defer stop()
+	f.Transfer = i.RekeyOptions()
+	mailboxes, err := change(f, ctx, o)
+	if err != nil {
+		return d, err
 	}
-	d, err := service.Identity(f.Parts)
+	d, err = service.Identity(f.Parts)
+	d.Reclaimed, d.FormerKeyFile = mailboxes, path
+	return d, err
+}
+
+func (i *idCommand) rekeyCredentials(ctx context.Context, path string) error {
+	d, err := i.changeKey(ctx, path, (*service.File).Rekey)
 	if err != nil {
 		return err
 	}
-	d.Reclaimed, d.FormerKeyFile = mailboxes, path
 	i.Out.Say("deploy %s to all hosts of the service, and create a new backup. The file keeps the former key", path)
 	i.Out.Say("the old key stays signed until you replace it, where the organisation's key is: sealmq org sign %s %s",
 		d.Name, d.Key)
@@ -155,30 +166,10 @@ func (i *idCommand) switchKey(ctx context.Context, path string) error {
 		return fail.Usage("hosts without the prepared file, and programs up to version 0.4.0, will stop receiving: " +
 			"add --yes to confirm")
 	}
-	o, err := i.ClientOptions()
+	d, err := i.changeKey(ctx, path, (*service.File).SwitchKey)
 	if err != nil {
 		return err
 	}
-	f, err := service.Open(path)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	ctx, stop := cli.UntilSignal(ctx)
-	defer stop()
-	ctx, cancel := i.Request(ctx)
-	defer cancel()
-	mailboxes, err := f.SwitchKey(ctx, o)
-	if _, fromClient := errors.AsType[*client.Error](err); fromClient {
-		return fail.WithHint(err, "run this command again to complete the switch")
-	} else if err != nil {
-		return err
-	}
-	d, err := service.Identity(f.Parts)
-	if err != nil {
-		return err
-	}
-	d.Reclaimed, d.FormerKeyFile = mailboxes, path
 	i.Out.Say("now have the new key signed in place of the old one, on the CA machine: sealmq service update %s, or "+
 		"sealmq org sign %s %s --routine", shell.Quote(path), d.Name, d.Key)
 	i.Out.Say("after that, deploy the file at any time, and create a new backup. The prepared file keeps working")

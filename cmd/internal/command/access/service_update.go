@@ -86,8 +86,13 @@ func (s *serviceUpdate) takeFile(ctx context.Context) error {
 }
 
 func (s *serviceUpdate) replaceStolen(ctx context.Context, ca string) error {
-	err := s.With(ctx, func(ctx context.Context, c *client.Client) error {
-		connect := func(o client.Options) (*client.Client, error) { return client.Connect(ctx, o) }
+	s.update.Transfer = s.RekeyOptions()
+	err := s.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
+		connect := func(o client.Options) (*client.Client, error) {
+			ctx, cancel := s.Request(ctx)
+			defer cancel()
+			return client.Connect(ctx, o)
+		}
 		return s.update.ReplaceStolen(ctx, ca, c, connect)
 	})
 	if err == nil {

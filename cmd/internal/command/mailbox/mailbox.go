@@ -486,8 +486,8 @@ readable if the former key is in the identity's directory or is given with --for
 				return fail.Usage(
 					"without the former key, this makes the messages in the mailboxes unreadable: add --yes to confirm")
 			}
-			return a.With(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				names, err := c.ReclaimMailboxes(ctx)
+			return a.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+				names, err := c.ReclaimMailboxesWith(ctx, a.RekeyOptions())
 				if err != nil {
 					return err
 				}
