@@ -1,5 +1,6 @@
 // Credentials files, and Secrets that change under a running client.
 import assert from 'node:assert/strict'
+import { createHash } from 'node:crypto'
 import {
   existsSync,
   mkdtempSync,
@@ -173,6 +174,61 @@ test('a prepared file works through the switch, and after a rollback', async (t)
   assert.deepEqual(await take(mounted, 'plan.late', 2), ['one', 'two'])
   await assert.rejects(outdated.work('plan.a', assert.fail), { code: 'key_changed', hint: /Restart/ })
   assert.deepEqual([mounted.troubles, variable.troubles, job.troubles], [[], [], []])
+})
+
+test('a sender waits for an unfinished switch, which a program with the prepared file finishes', async (t) => {
+  await cluster.go('service add half --owns half.> --out half')
+  await cluster.go('--context half mailbox create half.done')
+  const outdated = await start(t, { credentialsText: textOf('half') })
+  await cluster.go('--context half id rekey --prepare')
+  const prepared = textOf('half')
+  await cluster.go('--context half id rekey --switch --yes')
+  for (const box of ['half.left', 'half.idle']) await outdated.ensureMailbox(box) // They have the former key.
+  await outdated.send('half.idle', 'waiting')
+  await outdated.close()
+  const final = await start(t, { credentialsText: textOf('half') })
+  const shop = await start(t, { credentialsText: textOf('shop') })
+  await shop.send('half.done', 'learns the new key')
+  const refusal = { code: 'key_changed', hint: /id rekey --switch/ }
+  await assert.rejects(shop.send('half.left', 'too early', { timeout: 7000 }), refusal)
+
+  const sending = shop.send('half.left', 'patient', { timeout: Infinity })
+  const program = await start(t, { credentialsText: prepared })
+  await sending
+  await shop.send('half.idle', 'later', { timeout: Infinity })
+  assert.deepEqual(await take(final, 'half.left'), ['patient'])
+  assert.deepEqual(await take(final, 'half.idle', 2), ['waiting', 'later'])
+  assert.deepEqual(program.troubles, [])
+})
+
+/** Returns the text of credentials with one more part. */
+function withPart(text, name, content) {
+  const parts = new Map(parseCredentials('text', text)).set(name, content)
+  const varint = (n) => (n < 128 ? [n] : [(n & 127) | 128, ...varint(n >> 7)])
+  const encode = (key) => [key.length, ...Buffer.from(key), ...varint(parts.get(key).length), ...parts.get(key)]
+  const body = Buffer.from([1, ...[...parts.keys()].sort().flatMap(encode)])
+  const encoded = Buffer.concat([body, createHash('sha256').update(body).digest()]).toString('base64')
+  return `-----BEGIN SEALMQ CREDENTIALS-----\n${encoded}\n-----END SEALMQ CREDENTIALS-----\n`
+}
+
+// Version 0.5.0 made the new key of --stolen a sibling of the prepared one, which it saved as a former key.
+test('a service opens the jobs of a saved key that is not in its lineage', async (t) => {
+  await cluster.go('service add sibling --owns sibling --out sibling')
+  await cluster.go('--context sibling mailbox create sibling')
+  writeFileSync(cluster.path('switched'), textOf('sibling'), { mode: 0o600 })
+  await cluster.go('--context switched id rekey --prepare')
+  await cluster.go('--context switched id rekey --switch --yes')
+  await cluster.go('--context switched send sibling job')
+  const key = (await cluster.go('--context switched id show --key')).trim()
+  await cluster.go('service update sibling --stolen')
+  await cluster.go('--context sibling mailbox reclaim --former-key switched --yes')
+
+  const stranger = await start(t, { credentialsText: textOf('sibling') })
+  await assert.rejects(stranger.receive('sibling'), { code: 'key_changed' })
+  await cluster.go('--context sibling mailbox retry sibling --all')
+  const saved = parseCredentials('switched', textOf('switched')).get('identity.key')
+  const credentialsText = withPart(textOf('sibling'), `identity.former-${key.slice(0, 16)}.key`, saved)
+  assert.deepEqual(await take(await start(t, { credentialsText }), 'sibling'), ['job'])
 })
 
 test('mail opens when the lost file turns up', async (t) => {

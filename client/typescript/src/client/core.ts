@@ -33,6 +33,8 @@ export interface Core {
   succession?: Succession
   /** Returns the identity with a former key, if the client has saved it. */
   openFormer(key: string): Promise<Identity | undefined>
+  /** Returns what `openFormer` takes for each saved key: at least the first 16 digits. */
+  listFormer(): string[]
   /** Who was first to name a mailbox for answers. */
   askers: Recent<Expected>
   /** The listings that are under way, by topic. */

@@ -11,10 +11,10 @@ import { Clocks } from './keys/clocks.js'
 import { learnExtension } from './keys/extension.js'
 import { pinOf } from './pins/combine.js'
 import { ownerEntry, recordEntry } from './pins/format.js'
-import { Claim, justReplaced } from './pins/names.js'
+import { Claim } from './pins/names.js'
 import { admits, awaitsOwner, compare, type Newest, newestOf, sameOwner } from './pins/newest.js'
 import { type Admit, type Expected, intrudesAtHome, mayAwaitReplies, pinOwner } from './pins/owners.js'
-import { Shared, sleep, Turn } from './wait.js'
+import { Shared, Turn } from './wait.js'
 
 /** What was known about a mailbox at one time. */
 export interface Known {
@@ -64,8 +64,6 @@ export const FORMER_FOR = DAY
 
 /** A sender notices a change of a mailbox's settings within this time. */
 const SETTINGS_FOR = MINUTE
-/** How long a client waits for a rekey that has transferred other mailboxes of the owner, and not yet this one. */
-const TRANSFER_WAIT = 5 * SECOND
 
 /** Record and TTL change in two steps, so former keys count for a while. Sets `staleTtl`. */
 export function signedTtl(signed: Buffer, record: KeyRecord, known: Pick<Known, 'signer' | 'staleTtl'>): number {
@@ -112,17 +110,7 @@ export class Mailbox {
    * Asks the cluster, once. A record of a namesake passes unpinned: whoever seals or opens must ask `isNamesake`. With
    * `admit`, the owner must pass that check in place of the usual one.
    */
-  async resolve(wanted?: Expected, admit?: Admit): Promise<Known> {
-    for (const until = performance.now() + TRANSFER_WAIT; ; await sleep(TRANSFER_WAIT / 20, this.core.life)) {
-      try {
-        return await this.#askForRecord(wanted, admit)
-      } catch (e) {
-        if (!justReplaced.has(asError(e)) || performance.now() > until || this.core.life.aborted) throw e
-      }
-    }
-  }
-
-  #askForRecord(wanted?: Expected, admit?: Admit): Promise<Known> {
+  resolve(wanted?: Expected, admit?: Admit): Promise<Known> {
     return this.#turn.take(async () => {
       const before = this.#newest ?? (await this.#recall())
       const known = await this.core.routes.at(this, async (c) =>

@@ -1,7 +1,9 @@
 // The options of `connect`, and the parts of a client that follow from them. Nothing here contacts a node.
 import { randomBytes } from 'node:crypto'
+import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { Identity } from '../envelope/index.js'
+import { hex } from '../internal/bytes.js'
 import { Credentials } from './conn/credentials.js'
 import { Nodes } from './conn/nodes.js'
 import { type Pem, type PemValue, pemFile, pemOption } from './conn/pem.js'
@@ -27,6 +29,7 @@ import { readIfThere, stamp } from './files/disk.js'
 import { SavedNodes } from './files/nodes.js'
 import { StoredKeys } from './keys/storage.js'
 import { KeyStore } from './keys/store.js'
+import { finishSwitch } from './keys/takeover.js'
 import { Directory } from './org/directory.js'
 import { checkScopes, type Organisation, readScopes } from './org/scopes.js'
 import { CarriedPins, UnsavedPins } from './pins/carried.js'
@@ -166,9 +169,14 @@ export async function setUp(o: ConnectOptions, life: AbortSignal, emit: Emit): P
     askers: new Recent(MAILBOXES_KEPT),
     listings: new Flights(),
     tracer,
-    openFormer: async (key) => (core.succession?.hasYielded(key) ? core.succession.yielded : openSaved(o, holder, key)),
+    openFormer: async (key) => {
+      const yielded = core.succession?.yielded
+      return yielded && hex(yielded.publicKey).startsWith(key) ? yielded : openSaved(o, holder, key)
+    },
+    listFormer: () => listSaved(holder, core.succession?.yielded),
   }
-  if (source) core.succession = new Succession(core, await source.openPrepared(identity))
+  const onSwitch = (former: Buffer) => void finishSwitch(core, former)
+  if (source) core.succession = new Succession(core, onSwitch, await source.openPrepared(identity))
   core.succession?.watch()
   if (context.path) source?.watch(core, context.path)
   return core
@@ -205,6 +213,13 @@ interface Holder {
   credentials: Credentials
   identity: Identity
   source?: CredentialsSource
+}
+
+/** Returns the beginnings of the keys that `openSaved` finds, and of the one that has given way to a prepared key. */
+function listSaved({ source, dir }: Holder, yielded?: Identity): string[] {
+  const names = source || !dir ? [...(source?.parts.keys() ?? [])] : readdirSync(dir)
+  const saved = names.flatMap((name) => /^identity\.former-([0-9a-f]{16})\.key$/.exec(name)?.[1] ?? [])
+  return yielded ? [hex(yielded.publicKey), ...saved] : saved
 }
 
 /** Opens a former key that `sealmq id rekey` has saved in the credentials or in the identity's directory. */

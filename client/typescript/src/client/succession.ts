@@ -20,7 +20,7 @@ const SWITCH_EVERY = 2 * SECOND
 const PROBE_EVERY = 15 * SECOND
 /** For how long after the switch an upload may continue with the former key. That is half of the overlap. */
 const UPLOAD_FOR = 12 * HOUR
-const BY_IDENTITY_KEY = 2
+export const BY_IDENTITY_KEY = 2
 
 export const claimOf = (identity: Identity): Claim => new Claim(identity.name, identity.publicKey, '', identity.lineage)
 
@@ -61,6 +61,8 @@ export class Succession {
 
   constructor(
     readonly core: Host,
+    /** Is called with the key that has given way to the prepared one. */
+    readonly onSwitch: (former: Buffer) => void,
     public prepared?: Identity,
   ) {}
 
@@ -90,6 +92,7 @@ export class Succession {
     this.yielded = this.core.identity
     next.succeed(this.yielded, at)
     this.switchTo(next)
+    this.onSwitch(this.yielded.publicKey)
   }
 
   hasYielded(key: string): boolean {

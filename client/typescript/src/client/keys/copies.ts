@@ -1,4 +1,5 @@
 // The two places of a mailbox's private keys. If the cluster keeps them, sealed to the owner, the key store is a copy.
+import { hex } from '../../internal/bytes.js'
 import { HOUR, SECOND } from '../../internal/time.js'
 import { KEYS } from '../../wire/index.js'
 import { asError, isCode, SealMQError, unreachable } from '../error.js'
@@ -192,7 +193,9 @@ export class Copies {
     try {
       if (version) kept = parseKeyring(identity.openKeyring(ref.id, keyring))
     } catch (cause) {
-      const hint = 'If sealmq id rekey was interrupted on a host of this service, run it again on that host'
+      const hint =
+        'If sealmq id rekey was interrupted, run it again with the newest copy of the credentials file or the ' +
+        "identity's directory, which has the next key"
       unread = new SealMQError('bad_seal', "the mailbox's keyring in the cluster cannot be decrypted", { cause, hint })
     }
     if (unread && !known.reclaims) await this.#checkStillOwner(known, keyring)
@@ -208,6 +211,8 @@ export class Copies {
     const closed = unread !== undefined
     const [follows, withheld] = placeKeys(known, local, kept)
     if (!follows) return { version, kept, local, all: local, closed, staysLocal: true }
+    // A further rekey is taking the mailbox, and an empty keyring would destroy its keys.
+    if (unread && known.reclaims && this.box.core.succession?.hasYielded(known.signer!.key)) throw unread
     if (unread && !known.reclaims) {
       if (!local.keys.length || !record || isForeign(record, local, known.clocks.earliest)) throw unread
       emit('warning', unread)
@@ -228,14 +233,27 @@ export class Copies {
     if (!this.box.owns(fresh) || !this.box.owns(known)) throw unreachable('the identity has a new key')
   }
 
-  /** Opens a keyring that is sealed to the key in the record, if the client has saved that key. */
+  /**
+   * Tries every saved key on the keyring of a mailbox that the client is taking over. After an interrupted rekey, it is
+   * sealed to a later key than the one in the record. Of a keyring that any other key opens, only the private keys
+   * count, because a thief of an old key must not choose the owner's settings.
+   */
   async #openFormer({ ref, signer }: Known, sealed: Buffer): Promise<Keyring | undefined> {
-    const former = await this.box.core.openFormer(signer!.key)
-    try {
-      return former && inherit(parseKeyring(former.openKeyring(ref.id, sealed)), former.publicKey)
-    } catch {
-      return undefined
+    const { core, name } = this.box
+    const owner = signer!.key
+    const lineage = core.self.former.map((f) => f.key)
+    const trusted = core.self.succeeds(owner) ? lineage.slice(lineage.indexOf(owner)) : [owner]
+    for (const key of [owner, ...core.listFormer().filter((other) => !owner.startsWith(other))]) {
+      const former = await core.openFormer(key)
+      if (!former) continue
+      try {
+        const ring = inherit(parseKeyring(former.openKeyring(ref.id, sealed)), former.publicKey)
+        return trusted.includes(hex(former.publicKey)) ? ring : { ...emptyKeyring(ref.id, name), keys: ring.keys }
+      } catch {
+        // It is sealed to another key.
+      }
     }
+    return undefined
   }
 
   async #copy(known: Known, read: Keyring, ring: Keyring): Promise<void> {

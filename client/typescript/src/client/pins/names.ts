@@ -2,7 +2,7 @@
 import { CLOCK_SKEW, fingerprint, parseLineage, STEPS_MAX } from '../../envelope/index.js'
 import { hex, unhex } from '../../internal/bytes.js'
 import { MINUTE, minutes, SECOND } from '../../internal/time.js'
-import { SealMQError, shellWord } from '../error.js'
+import { amended, SealMQError, shellWord } from '../error.js'
 import { learnPin, NO_KEY, pinOf } from './combine.js'
 import { nameEntry } from './format.js'
 import { heeds, marksForNewPin, type PinAuthority, withMarks } from './marks.js'
@@ -95,13 +95,13 @@ export const otherPrincipal = (c: Claim) =>
 export const replaced = (c: Claim) =>
   c.refused('uses a key that was replaced', 'A host of NAME still uses the old identity.key, or that key was stolen')
 
-/** The refusals of an owner's former key while a rekey may still be transferring its mailboxes. */
-export const justReplaced = new WeakSet<SealMQError>()
-
+/** Refuses an owner's former key. While a rekey may still be transferring the mailbox, callers retry. */
 function refuseFormer(c: Claim, replacedAt: number): SealMQError {
-  const error = replaced(c)
-  if (Date.now() - replacedAt < CLOCK_SKEW) justReplaced.add(error)
-  return error
+  const hint =
+    "If the owner's switch to its new key was interrupted, it must repeat: sealmq --context FILE id rekey --switch " +
+    '--yes. After any other rekey, it runs: sealmq mailbox reclaim --yes. Otherwise a host still uses the old ' +
+    'identity.key, or that key was stolen'
+  return amended(replaced(c), { hint, retryable: Date.now() - replacedAt < CLOCK_SKEW })
 }
 
 export const namesake = (c: Claim) =>

@@ -1,6 +1,7 @@
 // Every message that is received, replayed or peeked at passes `Senders.accept`, and so does every signed receipt. It
 // collects the evidence for the rule in pins/senders.ts, and applies the decision to each message.
 import { CLOCK_SKEW, EnvelopeError, type SignedReceipt, USUAL_LIFE } from '../../envelope/index.js'
+import { hex } from '../../internal/bytes.js'
 import { SECOND } from '../../internal/time.js'
 import { asError, isCode, SealMQError } from '../error.js'
 import type { Keeper } from '../keys/keeper.js'
@@ -56,7 +57,8 @@ export class Senders {
     if (own) return { ...basis, outcome: own, signed: directory.signsSelf }
 
     const evidence = await directory.collectEvidence(sender)
-    if (sender.name === self.name) evidence.ownKeys = this.#self.keys
+    // A key whose private part the client has saved is judged as a partner would judge it.
+    if (sender.name === self.name && !(await this.#hasSaved(sender.key))) evidence.ownKeys = this.#self.keys
     const { signed } = evidence.verdict
     // The organisation may sign an unsigned name at any moment.
     basis.again = evidence.unsigned ? now + SECOND : Math.min(basis.again, signed?.until ?? Infinity)
@@ -65,7 +67,7 @@ export class Senders {
       .catch((e) => (isCode(e, 'key_changed') ? asError(e) : Promise.reject(e)))
     const accepted = outcome instanceof SealMQError ? undefined : outcome
     if (sender.name === self.name) {
-      // Any other key with the client's own name counts only as one that was lost and replaced.
+      // Any other key with the client's own name counts only as one that was lost and replaced, or that it has saved.
       const late = namesake(sender)
       return { ...basis, outcome: accepted?.trust === 'former' ? { ...accepted, late } : late }
     }
@@ -124,6 +126,11 @@ export class Senders {
       'The receipt may be forged. If the mailbox was deleted, read the receipt on the host that sent the message, ' +
       'whose pins name the owner'
     throw new SealMQError('key_changed', detail, { cause, hint })
+  }
+
+  async #hasSaved(key: string): Promise<boolean> {
+    const saved = await this.#core.openFormer(key)
+    return saved !== undefined && hex(saved.publicKey) === key
   }
 
   async #hadOwnKey(name: string, key: string): Promise<boolean> {
