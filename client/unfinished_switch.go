@@ -39,7 +39,7 @@ func (h identityHost) ContinueSwitch(ctx context.Context, name string) error {
 // unfinishedSwitchError returns the error of an export that meets a mailbox which a switch has not transferred yet.
 func unfinishedSwitchError() *Error {
 	e := errs.New(CodeKeyChanged, nil, "the switch to the prepared key has not transferred the mailbox yet")
-	e.Hint = "Finish the switch, and then repeat the export: sealmq --context FILE id rekey --switch --yes"
+	e.Hint = "Finish replacing the key, and then repeat the export: sealmq --context FILE id rekey --switch --yes"
 	return e
 }
 
@@ -51,7 +51,8 @@ func (c *Client) checkNotSwitched(signer [32]byte) error {
 	}
 	e := errs.New(CodePreconditionFailed, nil, "the export is from after a switch to the prepared key %s",
 		envelope.Fingerprint(signer))
-	e.Hint = "Switch in this cluster too, and then repeat the import: sealmq --context FILE id rekey --switch --yes"
+	e.Hint = "Replace the key in this cluster too, and then repeat the import: sealmq --context FILE id rekey " +
+		"--switch --yes"
 	return e
 }
 

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"github.com/sealmq/sealmq/internal/codec"
 )
 
 func BenchmarkSeal(b *testing.B) {
@@ -99,8 +101,11 @@ func BenchmarkAcceptSession(b *testing.B) {
 func BenchmarkVerifyKeyRecord(b *testing.B) {
 	p := newParties(b, time.Now(), PolicySealed)
 	raw := p.record.Bytes()
+	body := len(raw) - signatureBytes
+	_, remembered := locateSignature(p.record.Owner().Key, raw[body:], codec.PAE(labelKeyRecord, raw[:body]))
 	b.ReportAllocs()
 	for b.Loop() {
+		remembered.Store(nil)
 		rec, err := ParseKeyRecord(raw)
 		if err != nil {
 			b.Fatal(err)

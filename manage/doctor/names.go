@@ -258,10 +258,11 @@ func (s *Service) noteUnsignedKey(signed [32]byte) {
 }
 
 // SettleSuccessor says what to do about [Service.UnsignedKey].
-const SettleSuccessor = "first check whether somebody has started a switch or a rekey. If so, finish it by repeating " +
-	"that command, such as sealmq --context FILE id rekey --switch --yes. If sealmq id show then has this key, sign " +
-	"it in place of the former key with sealmq service update FILE or sealmq org sign. If nobody has, a thief may " +
-	"have rekeyed, so block the service and replace its keys: sealmq service update FILE --stolen"
+const SettleSuccessor = "first check whether somebody has started a switch or a rekey. If so, finish replacing the " +
+	"key by repeating that command, such as sealmq --context FILE id rekey --switch --yes. If sealmq id show then " +
+	"has this key, sign it in place of the former key with sealmq service update FILE or sealmq org sign. If " +
+	"nobody has started one, a thief may have rekeyed, so block the service and replace its keys: sealmq service " +
+	"update FILE --stolen"
 
 // Unsigned returns the names of the services that are not signed.
 func (n *Names) Unsigned() []string {

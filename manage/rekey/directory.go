@@ -23,7 +23,8 @@ type Replaced struct {
 }
 
 // ReplaceIn is [Change.Replace] for the identity in a directory. The options o must describe that identity.
-func ReplaceIn(ctx context.Context, dir string, o client.Options, transfer client.RekeyOptions) (r Replaced, err error) {
+func ReplaceIn(ctx context.Context, dir string, o client.Options, transfer client.RekeyOptions,
+) (r Replaced, err error) {
 	c := Change{Parts: credentials.Files{}, Options: o, Transfer: transfer}
 	if _, err := client.ReadIdentity(filepath.Join(dir, credentials.Identity)); err != nil { // It checks the mode.
 		return r, err

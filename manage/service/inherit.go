@@ -131,8 +131,9 @@ func (a *addition) adviseOnFormerKeys() {
 	}
 	if len(commands) > 0 {
 		a.Say("warning: this cluster's organisation has not signed the former keys of %s, so their waiting messages "+
-			"will not open here. Run these commands for each receiver. Leave out the first if it has pinned the "+
-			"name, and the key of any thief:\n  sealmq --context RECEIVER trust add %[1]s %x\n  %s", a.Name, present,
+			"will not open here. Run these commands for each receiver, which may be the service itself, and leave "+
+			"out any key of a thief. The first pins the present key in place of any other, and is needed only "+
+			"without a pin:\n  sealmq --context RECEIVER trust add %[1]s %x\n  %s", a.Name, present,
 			strings.Join(commands, "\n  "))
 	}
 }

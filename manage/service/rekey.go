@@ -9,6 +9,7 @@ import (
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/credentials"
 	"github.com/sealmq/sealmq/internal/sys/shell"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/rekey"
 )
@@ -29,6 +30,38 @@ func (f *File) PrepareRekey() error { return f.explainState(f.newChange(client.O
 func (f *File) SwitchKey(ctx context.Context, o client.Options) (mailboxes []string, err error) {
 	mailboxes, err = f.newChange(o).Switch(ctx)
 	return mailboxes, AdviseRepeat(f.explainState(err), "run this command again to complete the switch")
+}
+
+// AddFormerKeys adds the identity keys that only other copies of the file have, as former keys. It does not save the
+// file.
+func (f *File) AddFormerKeys(copies []string) error {
+	for _, path := range copies {
+		other, _, err := credentials.Read(path)
+		if err != nil {
+			return fail.Usage("--former-key: %v", err)
+		}
+		own, err := Identity(f.Parts)
+		if err != nil {
+			return err
+		}
+		for part, content := range other {
+			if !credentials.IsIdentityKey(part) {
+				continue
+			}
+			switch name, key, sealed, err := envelope.PublicIdentity(content); {
+			case err != nil:
+				return fail.Usage("--former-key %s: %v", path, err)
+			case name != own.Name:
+				return fail.Usage("%s has the keys of %q, not of %q", path, name, own.Name)
+			case sealed || own.Passphrase:
+				return fail.Usage("--former-key needs both files without a passphrase. Remove it first: sealmq " +
+					"--context FILE id passphrase --remove")
+			case !slices.Contains(ca.ListIdentityKeys(f.Parts), key):
+				f.Parts[credentials.FormerKey(key)] = content
+			}
+		}
+	}
+	return nil
 }
 
 func (f *File) newChange(o client.Options) rekey.Change {
@@ -79,7 +112,8 @@ func (u Update) settleLaterKey(ctx context.Context, c *client.Client, revoked []
 	if part == credentials.NextIdentity {
 		finish = "id rekey --yes"
 	}
-	switch begun, isRevoked := part == credentials.NextIdentity || isInUse(ctx, c, key), slices.Contains(revoked, key); {
+	begun := part == credentials.NextIdentity || isInUse(ctx, c, key)
+	switch isRevoked := slices.Contains(revoked, key); {
 	case begun && isRevoked:
 		u.say("warning: an unfinished change leads to a revoked key. Replace all keys: sealmq service update %s "+
 			"--stolen", file)

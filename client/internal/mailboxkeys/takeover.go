@@ -108,7 +108,8 @@ func (k *Keeper) ReclaimMailbox(ctx context.Context) (bool, error) {
 	}
 	if known.MayReplace {
 		k.host.Warn(k.name, "no key of this identity opens the earlier keyring, which the cluster keeps. If another "+
-			"copy of the credentials has the key, recover the messages: sealmq mailbox reclaim --yes --former-key FILE")
+			"file has the key, take the messages back: sealmq mailbox reclaim --yes --former-key OTHER. A service "+
+			"also needs it for those that it has sent itself: sealmq service update FILE --former-key OTHER")
 	}
 	return true, nil
 }

@@ -20,7 +20,7 @@ func (d *Directory) FindSigningTime(ctx context.Context, key [32]byte) (since ti
 	return time.Time{}, false
 }
 
-// CheckSoleSuccessor returns an error if the organisation has replaced the client's key with one that is not among later.
+// CheckSoleSuccessor returns an error if the organisation has replaced the client's key with any but a later one.
 // Receivers take a second successor of one key for a theft, and block the name.
 func (d *Directory) CheckSoleSuccessor(ctx context.Context, later ...[32]byte) error {
 	signed, failed := d.findOwnStatements(ctx, false)

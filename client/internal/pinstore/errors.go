@@ -199,9 +199,9 @@ func (c *Claim) awaitsSignature() *errs.Error {
 // the mailbox, callers retry.
 func (c *Claim) refuseFormer(replaced time.Time) *errs.Error {
 	e := c.Replaced()
-	e.Hint = "If the owner's switch to its new key was interrupted, it must repeat: sealmq --context FILE id " +
-		"rekey --switch --yes. After any other rekey, it runs: sealmq mailbox reclaim --yes. Otherwise a host " +
-		"still uses the old identity.key, or that key was stolen"
+	e.Hint = "If the owner's switch was interrupted, it must finish replacing its key: sealmq --context FILE id " +
+		"rekey --switch --yes. After any other rekey, it must take the mailbox over: sealmq mailbox reclaim --yes. " +
+		"Otherwise a host still uses the old identity.key, or that key was stolen"
 	if time.Since(replaced) < envelope.ClockSkew {
 		e.Retryable = true
 		e.Err = markedError{e.Err.(*NameError), []error{ErrJustReplaced}}

@@ -73,6 +73,9 @@ func (p *process) execute(ctx context.Context, c command) error {
 		_, err = f.Rekey(ctx, o)
 		return err
 	}
+	if err := f.AddFormerKeys(s.otherCopies); err != nil {
+		return err
+	}
 	return withClient(ctx, s.world.Identity("admin").Options(), func(operator *client.Client) error {
 		u := service.Update{File: f, Say: p.say}
 		if c != stolen {

@@ -19,7 +19,7 @@ import (
 // changesPerMailbox is how many changes a switch makes to one mailbox.
 const changesPerMailbox = 4
 
-// runHalfSwitched runs a test on a site whose switch has stopped after the first mailbox. The partner knows the new key.
+// runHalfSwitched runs a test after a switch has stopped at the second mailbox. The partner knows the new key.
 func runHalfSwitched(t *testing.T, test func(*site)) {
 	bubble.Run(t, func(t *testing.T) {
 		s := newSite(t, start{before: (*site).prepareKey}, 1)
@@ -147,10 +147,9 @@ func TestSiblingOfThePreparedKey(t *testing.T) {
 			s := newSite(t, start{before: (*site).switchWithACopy}, 1)
 			prepared, job := s.readState().Prepared, s.waiting[len(s.waiting)-4]
 			s.takeCopy(0)
-			s.complete(stolen)
-			s.formerKeyFiles = nil
-			if parts := s.readParts(s.read(ownFile)); saved {
-				parts[credentials.FormerKey(prepared.PublicKey())] = prepared.Marshal()
+			s.complete(stolen) // Its warning makes the operator add the prepared key.
+			if parts := s.readParts(s.read(ownFile)); !saved {
+				delete(parts, credentials.FormerKey(prepared.PublicKey()))
 				s.write(ownFile, parts.Marshal())
 			}
 			_ = s.drain(s.connect(ownFile), mailboxes[0]) // Without the key, the job is refused.

@@ -5,16 +5,16 @@ import (
 	"context"
 	"encoding/hex"
 	"fmt"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/sealmq/sealmq/client"
-	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/internal/credentials"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/service"
-	"github.com/sealmq/sealmq/test/harness"
 	"github.com/sealmq/sealmq/test/sim/simdisk"
 )
 
@@ -56,10 +56,11 @@ func (c *cargo) unload(t *testing.T) {
 	}
 	var said strings.Builder
 	s.addServices("old-", func(format string, args ...any) { fmt.Fprintf(&said, format+"\n", args...) })
+	for _, receiver := range []string{ownFile, partnerFile} {
+		s.followTrustCommands(receiver, said.String())
+	}
 	s.keepCopy()
-	o := s.optionsOf(partnerFile)
-	o.Pins = s.followTrustCommands(said.String())
-	s.partner = harness.Connect(s, o)
+	s.partner = s.connect(partnerFile)
 	_, err := s.partner.Import(s.ctx, bytes.NewReader(c.exports[partnerFile]), client.TransferOptions{})
 	s.ok(err)
 	s.importOwnMailboxes(c.exports[ownFile])
@@ -89,21 +90,23 @@ func (s *site) importOwnMailboxes(export []byte) {
 	}
 }
 
-// followTrustCommands returns the pins that the commands in a text make.
-func (s *site) followTrustCommands(text string) *client.Pins {
+// followTrustCommands runs the commands in a text for a receiver's file.
+func (s *site) followTrustCommands(receiver, text string) {
 	s.Log(text)
-	s.ok(files.MkdirAll(s.path("pins"), 0o700))
-	pins, err := client.OpenPins(s.path("pins/pins.toml"))
-	s.ok(err)
-	for _, words := range trustCommand.FindAllStringSubmatch(text, -1) {
-		key, _ := hex.DecodeString(words[3])
-		before, _ := time.Parse(time.RFC3339, words[4])
-		if words[1] == "add" {
-			_, err = pins.Add(words[2], [32]byte(key), words[2])
-		} else {
-			_, err = pins.AllowEarlier(words[2], [32]byte(key), before)
-		}
+	_, err := service.EditParts(s.path(receiver), credentials.PinParts, func(dir string) error {
+		pins, err := client.OpenPins(filepath.Join(dir, credentials.Pins))
 		s.ok(err)
-	}
-	return pins
+		for _, words := range trustCommand.FindAllStringSubmatch(text, -1) {
+			key, _ := hex.DecodeString(words[3])
+			before, _ := time.Parse(time.RFC3339, words[4])
+			if words[1] == "add" {
+				_, err = pins.Add(words[2], [32]byte(key), words[2])
+			} else {
+				_, err = pins.AllowEarlier(words[2], [32]byte(key), before)
+			}
+			s.ok(err)
+		}
+		return nil
+	})
+	s.ok(err)
 }

@@ -11,13 +11,13 @@ import (
 
 // An operator knows nothing of the interruption, and does only what errors and warnings say.
 type operator struct {
-	copies         [][]byte // all versions of the service's file, the oldest first
-	inHand         int      // the index of the one in use
-	parents        []int    // for each copy, the one from which a command has made it
-	discarded      []int    // the copies that an error has advised against
-	formerKeyFiles []string
-	followed       int      // pieces of advice
-	revoked        [][]byte // the copies from before the last --stolen that has succeeded
+	copies      [][]byte // all versions of the service's file, the oldest first
+	inHand      int      // the index of the one in use
+	parents     []int    // for each copy, the one from which a command has made it
+	discarded   []int    // the copies that an error has advised against
+	otherCopies []string // for --former-key
+	followed    int      // pieces of advice
+	revoked     [][]byte // the copies from before the last --stolen that has succeeded
 }
 
 // maxAdvice is how many pieces of advice an operator follows before the test takes them for a circle.
@@ -64,16 +64,17 @@ func (s *site) complete(c command) {
 	}
 }
 
-// followWarning passes all copies as former keys if a command asks for that.
+// followWarning adds the keys of all copies to the file, if a command asks for that.
 func (s *site) followWarning(line string) {
-	if !strings.Contains(line, "--former-key") || s.formerKeyFiles != nil {
+	if !strings.Contains(line, "service update FILE --former-key") || s.otherCopies != nil {
 		return
 	}
 	for i, text := range s.copies {
 		name := fmt.Sprint("copy", i)
 		s.write(name, text)
-		s.formerKeyFiles = append(s.formerKeyFiles, s.path(name))
+		s.otherCopies = append(s.otherCopies, s.path(name))
 	}
+	s.complete(update)
 	s.complete(reclaim)
 }
 

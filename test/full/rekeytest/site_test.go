@@ -145,13 +145,7 @@ func (s *site) read(name string) []byte {
 
 func (s *site) write(name string, text []byte) { s.ok(durable.Replace(s.path(name), text)) }
 
-func (s *site) optionsOf(name string) client.Options {
-	o := client.FromContext(s.path(name))
-	if name == ownFile {
-		o.FormerKeyFiles = s.formerKeyFiles
-	}
-	return o
-}
+func (s *site) optionsOf(name string) client.Options { return client.FromContext(s.path(name)) }
 
 func (s *site) connect(name string) *client.Client { return harness.Connect(s, s.optionsOf(name)) }
 

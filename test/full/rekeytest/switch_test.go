@@ -36,8 +36,9 @@ func TestSwitchFailsNoSend(t *testing.T) {
 	o.Context = Try(client.LoadContext(path("admin.toml"))).In(t)
 	Check(t, Try(ca.OpenOrganisation(o.CA)).In(t).Enforce())
 	for _, name := range []string{ownFile, partnerFile} {
-		out := service.Output{Path: path(name)}
-		Check(t, o.Add(ctx, service.Spec{Name: name, Owns: []string{name + ".>"}, Sends: []string{"billing.>"}, Out: out}))
+		spec := service.Spec{Name: name, Owns: []string{name + ".>"}, Sends: []string{"billing.>"}}
+		spec.Out.Path = path(name)
+		Check(t, o.Add(ctx, spec))
 	}
 	f := Try(service.Open(path(ownFile))).In(t)
 	defer f.Close()

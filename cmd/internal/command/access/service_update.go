@@ -37,6 +37,7 @@ type serviceUpdate struct {
 	ca, from        string
 	offline, newKey bool
 	stolen          bool
+	copies          []string
 }
 
 func newServiceUpdate(a *cli.App) *cobra.Command {
@@ -50,6 +51,7 @@ func newServiceUpdate(a *cli.App) *cobra.Command {
 	c.Flags().BoolVar(&s.offline, "offline", false, "use only the CAs on this machine, and not the cluster")
 	c.Flags().BoolVar(&s.newKey, "new-key", false, "replace the TLS key, as after sealmq block")
 	c.Flags().BoolVar(&s.stolen, "stolen", false, "replace all keys, and revoke the earlier ones at once")
+	c.Flags().StringArrayVar(&s.copies, "former-key", nil, "keep the identity keys of another copy of the `FILE` too")
 	addAddressFlag(c, &s.update.Address)
 	c.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if s.stolen && (s.offline || cmd.Flags().Changed("from")) {
@@ -59,6 +61,9 @@ func newServiceUpdate(a *cli.App) *cobra.Command {
 			return err
 		}
 		defer s.update.Close()
+		if err := s.update.AddFormerKeys(s.copies); err != nil {
+			return err
+		}
 		s.update.Confirmed = s.Yes
 		s.update.Say = s.Out.Say
 		if cmd.Flags().Changed("from") {

@@ -35,7 +35,7 @@ export async function finishSwitch(core: Core, former: Buffer): Promise<void> {
     if (first !== undefined && first === before) {
       const cause = await transferMailboxes(core, former).catch((e) => asError(e))
       if (!cause || life.aborted) return
-      const hint = 'Repeat the switch: sealmq --context FILE id rekey --switch --yes'
+      const hint = 'Repeat the switch, which replaces that key: sealmq --context FILE id rekey --switch --yes'
       core.emit('warning', new SealMQError(cause.code, 'a mailbox still has the former identity key', { cause, hint }))
       wait = RETRY_AFTER
     }

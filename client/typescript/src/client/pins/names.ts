@@ -98,9 +98,9 @@ export const replaced = (c: Claim) =>
 /** Refuses an owner's former key. While a rekey may still be transferring the mailbox, callers retry. */
 function refuseFormer(c: Claim, replacedAt: number): SealMQError {
   const hint =
-    "If the owner's switch to its new key was interrupted, it must repeat: sealmq --context FILE id rekey --switch " +
-    '--yes. After any other rekey, it runs: sealmq mailbox reclaim --yes. Otherwise a host still uses the old ' +
-    'identity.key, or that key was stolen'
+    "If the owner's switch was interrupted, it must finish replacing its key: sealmq --context FILE id rekey " +
+    '--switch --yes. After any other rekey, it must take the mailbox over: sealmq mailbox reclaim --yes. Otherwise ' +
+    'a host still uses the old identity.key, or that key was stolen'
   return amended(replaced(c), { hint, retryable: Date.now() - replacedAt < CLOCK_SKEW })
 }
 
