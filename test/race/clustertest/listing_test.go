@@ -115,11 +115,12 @@ func TestRekeyWhileMailboxesAreCreated(t *testing.T) { Simulate(t, testRekeyWhil
 func testRekeyWhileMailboxesAreCreated(t *testing.T) {
 	s := NewSite(t, 1, 1)
 	s.Create("a")
-	coming := []string{"b", "c", "d", "e"}
+	coming := []string{"b", "c", "d", "e", "f"}
 	o := client.FromContext(filepath.Join(s.IDs, SiteOwner+".toml"))
 	o.Identity = Try(envelope.NewIdentity(SiteOwner)).In(t)
 	o.Logger = slog.New(slog.NewTextHandler(onLog(func(line string) {
 		if strings.Contains(line, "published a key record") && len(coming) > 0 {
+			time.Sleep(6 * time.Second) // A host with a prepared key would have followed by now.
 			s.Create(coming[0])
 			coming = coming[1:]
 		}
@@ -127,10 +128,10 @@ func testRekeyWhileMailboxesAreCreated(t *testing.T) {
 	next := Try(client.Connect(t.Context(), o)).In(t)
 	defer next.Close()
 	Try(s.Owner.HandOver(t.Context(), next)).Fails(t, client.CodePreconditionFailed)
-	if names := Try(s.Owner.HandOver(t.Context(), next)).In(t); !slices.Equal(names, []string{"d", "e"}) {
+	if names := Try(s.Owner.HandOver(t.Context(), next)).In(t); !slices.Equal(names, []string{"e", "f"}) {
 		t.Errorf("the second attempt has transferred %v", names)
 	}
-	if names := Try(next.OwnMailboxes(t.Context())).In(t); len(names) != 5 {
+	if names := Try(next.OwnMailboxes(t.Context())).In(t); len(names) != 6 {
 		t.Errorf("the new key has only %v", names)
 	}
 }
