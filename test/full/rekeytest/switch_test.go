@@ -75,7 +75,10 @@ func TestSwitchFailsNoSend(t *testing.T) {
 			_, err := sender.Send(ctx, to, nil) // with the default deadline
 			mu.Lock()
 			defer mu.Unlock()
-			sent[to], longest = sent[to]+1, max(longest, time.Since(began))
+			longest = max(longest, time.Since(began))
+			if err == nil {
+				sent[to]++
+			}
 			return err
 		})
 	}
