@@ -10,6 +10,7 @@ import (
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/credentials"
 	"github.com/sealmq/sealmq/internal/sys/durable"
+	"github.com/sealmq/sealmq/internal/sys/files"
 )
 
 // NextFile holds the new key until all mailboxes have been transferred to it.
@@ -53,6 +54,11 @@ func saveNext(dir string, next *envelope.Identity) error {
 	path := filepath.Join(dir, NextFile)
 	if _, key, _, err := client.PublicIdentity(path); err == nil && key == next.PublicKey() {
 		return nil
+	}
+	if info, err := files.Stat(path); err == nil && info.Size() == 0 { // A crash has left it.
+		if err := files.Remove(path); err != nil {
+			return err
+		}
 	}
 	return client.WriteIdentity(path, next)
 }

@@ -30,7 +30,7 @@ func ReadState(parts credentials.Files) (s State, err error) {
 			return s, err
 		}
 	}
-	if parts[credentials.NextIdentity] != nil {
+	if len(parts[credentials.NextIdentity]) > 0 { // A crash can leave it empty, before anything has used the key.
 		s.Next, err = openKey(parts, credentials.NextIdentity)
 	}
 	return s, err
@@ -41,7 +41,7 @@ func ReadState(parts credentials.Files) (s State, err error) {
 func FindLaterKey(parts credentials.Files) (part string, key [32]byte, found bool) {
 	_, present, _, _ := envelope.PublicIdentity(parts[credentials.Identity])
 	for _, part := range []string{credentials.NextIdentity, credentials.PreparedKey(present)} {
-		if parts[part] != nil {
+		if len(parts[part]) > 0 {
 			_, key, _, _ = envelope.PublicIdentity(parts[part])
 			return part, key, true
 		}

@@ -34,6 +34,9 @@ func Pack(cluster *client.Context, dir string) (credentials.Files, error) {
 	if err := parts.CopyIn(dir, names...); err != nil {
 		return nil, err
 	}
+	if len(parts[credentials.NextIdentity]) == 0 { // A crash can leave it empty, before anything has used the key.
+		delete(parts, credentials.NextIdentity)
+	}
 	for _, name := range []string{credentials.Certificate, credentials.TLSKey} {
 		if parts[name] == nil {
 			return nil, fail.Usage("%s does not exist", filepath.Join(dir, name))
