@@ -33,12 +33,12 @@ func (c *Client) ReclaimMailboxesWith(ctx context.Context, o RekeyOptions) (name
 	if c.identity() == nil {
 		return nil, errs.New(CodeConfig, nil, "reclaiming mailboxes requires an identity")
 	}
-	listing, stop := o.limitStep(ctx)
+	looking, stop := o.limitStep(ctx)
 	defer stop()
-	c.self.LookForSwitch(listing, 0)
+	c.self.LookForSwitch(looking, 0)
 	var owned []string
 	by := wire.KeyLookup{By: wire.LookupPrincipal, Principal: c.Principal()}
-	if err := c.lookUpKeyRecords(listing, by, func(item *wire.KeyRecordItem) {
+	if err := c.lookUpKeyRecords(ctx, by, o.Timeout, func(item *wire.KeyRecordItem) {
 		owned = append(owned, item.Name)
 	}); err != nil {
 		return nil, err

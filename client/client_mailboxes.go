@@ -471,11 +471,9 @@ func (c *Client) OwnMailboxes(ctx context.Context) ([]string, error) {
 	if c.identity() == nil {
 		return nil, errs.New(CodeConfig, nil, "listing the client's own mailboxes requires an identity")
 	}
-	ctx, stop := pace.WithDeadline(ctx)
-	defer stop()
 	var names []string
 	by := wire.KeyLookup{By: wire.LookupIdentityKey, IdentityKey: c.identity().PublicKey()}
-	err := c.lookUpKeyRecords(ctx, by, func(item *wire.KeyRecordItem) {
+	err := c.lookUpKeyRecords(ctx, by, 0, func(item *wire.KeyRecordItem) {
 		// The key that nodes search by is only what the publisher has named.
 		if signer := signerOf(item); signer != nil && c.self.IsSubjectOf(signer) {
 			names = append(names, item.Name)
@@ -488,14 +486,19 @@ func (c *Client) OwnMailboxes(ctx context.Context) ([]string, error) {
 // signerOf returns the identity that has signed an item's key record, or nil if the item has no valid record.
 func signerOf(item *wire.KeyRecordItem) *envelope.Statement {
 	r, err := envelope.ParseKeyRecord(item.Record)
-	if err != nil || r.Verify(r.NotAfter, item.Name) != nil {
+	if err != nil || r.MailboxID != item.ID || r.Verify(r.NotAfter, item.Name) != nil {
 		return nil
 	}
 	return r.Owner()
 }
 
-// lookUpKeyRecords calls found for every mailbox that m finds, group by group.
-func (c *Client) lookUpKeyRecords(ctx context.Context, m wire.KeyLookup, found func(*wire.KeyRecordItem)) error {
+// lookUpKeyRecords calls found for every mailbox that m finds, group by group. A busy node throttles a long listing, so
+// the timeout applies to each page. Zero stands for the default.
+func (c *Client) lookUpKeyRecords(ctx context.Context, m wire.KeyLookup, timeout time.Duration,
+	found func(*wire.KeyRecordItem),
+) error {
+	ctx, answered, stop := pace.WhileAnsweredWithin(ctx, timeout)
+	defer stop()
 	return c.forEachGroup(ctx, func(group uint16) error {
 		m.Group, m.After, m.Limit = group, "", wire.PageItems
 		for {
@@ -503,6 +506,7 @@ func (c *Client) lookUpKeyRecords(ctx context.Context, m wire.KeyLookup, found f
 			if err := c.callGroup(ctx, group, &m, &reply); err != nil {
 				return err
 			}
+			answered()
 			for i := range reply.Items {
 				found(&reply.Items[i])
 			}

@@ -54,7 +54,7 @@ func (c *Client) HandOverWith(ctx context.Context, next *Client, o HandOverOptio
 	}
 	c.self.SetHeirs(h.keys[1:])
 	defer c.self.SetHeirs(nil)
-	left, done, err := h.findMailboxes(ctx)
+	left, done, err := h.findMailboxes(ctx, h.listOwners)
 	if err != nil {
 		return nil, err
 	}
@@ -134,7 +134,7 @@ func (h handover) transferAll(ctx context.Context, left, done []string) (names [
 			return names, err
 		}
 		// Another host with the old key may have created a mailbox meanwhile.
-		if left, _, err = h.findMailboxes(ctx); err != nil || len(left) == 0 {
+		if left, _, err = h.findMailboxes(ctx, h.listLeftovers); err != nil || len(left) == 0 {
 			return names, err
 		}
 		done = nil
@@ -144,10 +144,14 @@ func (h handover) transferAll(ctx context.Context, left, done []string) (names [
 	return names, e
 }
 
-// findMailboxes returns the sorted names of the principal's mailboxes that are left to transfer, and of those that
-// belong to the new key. It fails unless all can be transferred.
-func (h handover) findMailboxes(ctx context.Context) (left, done []string, err error) {
-	owners, err := h.listOwners(ctx)
+// ownerKeys has the key that each mailbox belongs to, by the mailbox's name.
+type ownerKeys map[string]*envelope.Identity
+
+// findMailboxes returns the sorted names of the listed mailboxes that are left to transfer, and of those that belong to
+// the new key. It fails unless all can be transferred.
+func (h handover) findMailboxes(ctx context.Context, list func(context.Context) (ownerKeys, error),
+) (left, done []string, err error) {
+	owners, err := list(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -169,13 +173,11 @@ func (h handover) findMailboxes(ctx context.Context) (left, done []string, err e
 
 // listOwners returns the key that each of the principal's mailboxes belongs to. It fails if that is none of h.keys. A
 // mailbox without a key record belongs to no key, and is left out.
-func (h handover) listOwners(ctx context.Context) (map[string]*envelope.Identity, error) {
-	ctx, stop := h.limitStep(ctx)
-	defer stop()
-	c, owners := h.from, map[string]*envelope.Identity{}
+func (h handover) listOwners(ctx context.Context) (ownerKeys, error) {
+	c, owners := h.from, ownerKeys{}
 	var other error
 	by := wire.KeyLookup{By: wire.LookupPrincipal, Principal: c.Principal()}
-	err := c.lookUpKeyRecords(ctx, by, func(item *wire.KeyRecordItem) {
+	err := c.lookUpKeyRecords(ctx, by, h.Timeout, func(item *wire.KeyRecordItem) {
 		var signer *envelope.Statement // A transfer verifies the record.
 		if record, err := envelope.ParseKeyRecord(item.Record); err == nil {
 			signer = record.Owner()
@@ -196,6 +198,25 @@ func (h handover) listOwners(ctx context.Context) (map[string]*envelope.Identity
 		}
 	})
 	return owners, cmp.Or(err, other)
+}
+
+// listLeftovers returns the mailboxes that still belong to an earlier key. Unlike listOwners, it does not read those
+// that are done, which takes a busy node as long as their transfer.
+func (h handover) listLeftovers(ctx context.Context) (ownerKeys, error) {
+	owners := ownerKeys{}
+	for _, former := range h.keys[:len(h.keys)-1] {
+		by := wire.KeyLookup{By: wire.LookupIdentityKey, IdentityKey: former.PublicKey()}
+		err := h.from.lookUpKeyRecords(ctx, by, h.Timeout, func(item *wire.KeyRecordItem) {
+			// The key that nodes search by is only what the publisher has named.
+			if signer := signerOf(item); signer != nil && signer.Key == former.PublicKey() {
+				owners[item.Name] = former
+			}
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return owners, nil
 }
 
 // checkMailbox returns an error unless a mailbox can be handed over. isOwn says that it has the old key.

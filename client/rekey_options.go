@@ -14,19 +14,19 @@ import (
 
 // RekeyOptions says how [Client.HandOverWith] and [Client.ReclaimMailboxesWith] go through the mailboxes.
 type RekeyOptions struct {
-	// Timeout limits the work on each mailbox, and each listing. The context limits the entire operation. If neither
-	// sets a limit, the timeout is 30 seconds.
+	// Timeout limits the work on each mailbox, and each page of a listing. The context limits the entire operation. If
+	// neither sets a limit, the timeout is 30 seconds.
 	Timeout time.Duration
-	// AtOnce is how many mailboxes are transferred at a time. The default is 64.
+	// AtOnce is how many mailboxes are transferred at a time. The default is 256.
 	AtOnce int
 	// Progress, if set, is called after each mailbox, one call at a time. The total grows if mailboxes are created.
 	Progress func(done, total int)
 }
 
 // mailboxesAtOnce is enough for the nodes to commit the changes of many mailboxes together.
-const mailboxesAtOnce = 64
+const mailboxesAtOnce = 256
 
-// limitStep returns the context for one mailbox or one listing.
+// limitStep returns the context for one mailbox, or for one check before the first.
 func (o RekeyOptions) limitStep(ctx context.Context) (context.Context, context.CancelFunc) {
 	if o.Timeout > 0 {
 		return context.WithTimeout(ctx, o.Timeout)

@@ -52,12 +52,20 @@ func WithDeadline(ctx context.Context) (context.Context, context.CancelFunc) {
 
 // WhileAnswered is WithDeadline for a call of many requests: the default timeout restarts whenever answered is called.
 func WhileAnswered(ctx context.Context) (_ context.Context, answered, stop func()) {
-	if !needsDeadline(ctx) {
-		return ctx, func() {}, func() {}
+	return WhileAnsweredWithin(ctx, 0)
+}
+
+// WhileAnsweredWithin is WhileAnswered with a timeout that also applies within a deadline. Zero stands for the default.
+func WhileAnsweredWithin(ctx context.Context, timeout time.Duration) (_ context.Context, answered, stop func()) {
+	if timeout <= 0 {
+		if !needsDeadline(ctx) {
+			return ctx, func() {}, func() {}
+		}
+		timeout = DefaultTimeout
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
-	late := time.AfterFunc(DefaultTimeout, func() { cancel(context.DeadlineExceeded) })
-	return ctx, func() { late.Reset(DefaultTimeout) }, func() { late.Stop(); cancel(nil) }
+	late := time.AfterFunc(timeout, func() { cancel(context.DeadlineExceeded) })
+	return ctx, func() { late.Reset(timeout) }, func() { late.Stop(); cancel(nil) }
 }
 
 // SeveralAtOnce calls do with each item, so that some work while others wait for nodes and disks.
