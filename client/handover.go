@@ -94,6 +94,7 @@ func (h handover) signSuccessors(ctx context.Context) error {
 	if err := c.directory.CheckSoleSuccessor(ctx, later...); err != nil {
 		return err
 	}
+	now := time.Now() // Receivers take the steps of one minute for one rekey.
 	for i, former := range h.keys[:len(later)] {
 		// A repeated rekey keeps the dates of its first attempt.
 		at, begun := c.self.FindSwitch(ctx, former.PublicKey(), later[i])
@@ -101,7 +102,7 @@ func (h handover) signSuccessors(ctx context.Context) error {
 			at, begun = c.self.FindSwitch(ctx, former.PublicKey(), next.PublicKey())
 		}
 		if !begun {
-			at = time.Now()
+			at = now
 		}
 		if err := h.keys[i+1].Succeed(former, at); err != nil {
 			return errs.New(CodeBadRequest, err, "")

@@ -22,7 +22,7 @@ import (
 
 // A story is what happens to the running client "me", as steps of the form "VERB ARGUMENTS: EXPECTED RESULT". The
 // Node.js client runs the same ones. Keys are letters, and times are days. At first, names are enforced, and me, ann
-// and bob are signed for their initials until day 300. Every rekey is on day 1.
+// and bob are signed for their initials until day 300. A rekey is on day 1, or on last= for the newest key.
 //
 //	day N                      time passes
 //	name NAME KEY SINCE        the nodes show one more statement; issued=, until= and ended= set its other times
@@ -149,12 +149,15 @@ func (s *story) signRecord() *envelope.KeyRecord {
 	return record
 }
 
-func (s *story) read(name, keys string) string {
+func (s *story) read(name, keys, last string) string {
 	var in Inbox
 	if s.hasRekey { // An identity without a lineage learns it from its mailbox.
 		in.Owner = s.claimOf("me", "ym")
 	}
 	claim := s.claimOf(name, keys)
+	if steps := claim.Lineage.Steps; last != "" {
+		steps[len(steps)-1].Minute = uint32(s.parseDay(last).Unix() / 60)
+	}
 	j := s.directory.JudgeSender(s.Context(), claim, in, time.Now())
 	if j.Trust == pinstore.TrustNew {
 		s.check(s.directory.Pins.PinSender(s.Context(), &pinstore.Claim{
@@ -225,7 +228,7 @@ func (s *story) runStep(step string) (result string) {
 		s.check(err)
 		return fmt.Sprintf("%s until %g", name, until.Sub(s.began).Hours()/24)
 	case "read":
-		return s.read(words[1], words[2])
+		return s.read(words[1], words[2], options["last"])
 	case "self":
 		return s.judgeSelf()
 	default:

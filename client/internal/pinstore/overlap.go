@@ -59,23 +59,32 @@ func (p *Store) FindSighting(name string, key [32]byte) (at time.Time, found boo
 }
 
 // extendOverlap returns the acceptance of a former key of k after a late signature for its successor. Only the
-// statement for the very next key counts, or a node could revive a key by hiding all statements but the newest.
+// statement from the very next rekey counts, or a node could revive a key by hiding all statements but the newest.
 func (c *SenderClaim) extendOverlap(a Acceptance, k knownName) Acceptance {
 	i := slices.IndexFunc(k.former, hasKey(c.Key))
 	if a.Trust != TrustFormer || i < 0 {
 		return a
 	}
-	next := k.Key
-	if i+1 < len(k.former) {
-		next = k.former[i+1].key
-	}
 	switch {
-	case c.Successor == next && c.Verdict.Until.After(a.Until):
+	case k.replacedBySameRekey(i, c.Successor) && c.Verdict.Until.After(a.Until):
 		a.Until = c.Verdict.Until
 	case !c.Signed.IsZero():
 		a.Late = c.awaitsSignature()
 	}
 	return a
+}
+
+// replacedBySameRekey reports whether the rekey that replaced a former key has brought in successor. That can take two
+// steps in one minute, the first of them to a prepared key that nobody has used or signed.
+func (k knownName) replacedBySameRekey(former int, successor [32]byte) bool {
+	for _, next := range k.former[former+1:] {
+		if next.key == successor {
+			return true
+		} else if next.minute != k.former[former].minute {
+			return false
+		}
+	}
+	return k.Key == successor
 }
 
 // ExtendOwnOverlap is like extendOverlap, for a former key of the client itself.

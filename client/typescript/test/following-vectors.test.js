@@ -126,10 +126,11 @@ class Story {
     return `${name} until ${dayOf(until)}`
   }
 
-  async read([name, keys]) {
+  async read([name, keys], { last }) {
     const { pins, directory, identity } = this
     const core = { pins, directory, self: identity, emit() {} }
     const sender = claimOf(name, keys)
+    if (last) sender.former.at(-1).replaced = timeOf(last)
     const { outcome } = await new Senders({ keeper: { box: { core } }, known: { principal: 'me' } }).judge(sender)
     if (outcome instanceof Error) return 'refused'
     const by = directory.authorityOf(name)

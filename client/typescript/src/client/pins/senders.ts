@@ -114,8 +114,8 @@ export function acceptanceOf(c: Claim, { trust, moved, replaced: at = 0 }: Stand
 }
 
 /**
- * Returns the acceptance of a former key after a late signature for its successor. Only the statement for the very next
- * key counts, or a node could revive a key by hiding all statements but the newest.
+ * Returns the acceptance of a former key after a late signature for its successor. Only the statement from the very next
+ * rekey counts, or a node could revive a key by hiding all statements but the newest.
  */
 export function extendOverlap(
   c: Claim,
@@ -125,7 +125,7 @@ export function extendOverlap(
 ): Acceptance {
   const i = known?.former.findIndex((f) => f.key === c.key) ?? -1
   if (!known || i < 0 || accepted.trust !== 'former') return accepted
-  if (verdict.past && successor === (known.former[i + 1] ?? known).key)
+  if (verdict.past && replacedBySameRekey(known, i, successor))
     return { ...accepted, until: Math.max(accepted.until, verdict.past.until) }
   if (!enforced || !verdict.signed) return accepted
   const { code, detail, hint } = replaced(c)
@@ -133,6 +133,18 @@ export function extendOverlap(
     'If the rekey was routine, the message opens once the organisation has signed the new key in place of this one: ' +
     `sealmq org sign ${shellWord(c.name)} KEY`
   return { ...accepted, late: new SealMQError(code, detail, { hint: `${hint}. ${advice}` }) }
+}
+
+/**
+ * Whether the rekey that replaced a former key has brought in `successor`. That can take two steps in one minute, the
+ * first of them to a prepared key that nobody has used or signed.
+ */
+function replacedBySameRekey(known: Pick<Pin, 'key' | 'former'>, former: number, successor?: string): boolean {
+  for (const next of known.former.slice(former + 1)) {
+    if (next.key === successor) return true
+    if (next.replaced !== known.former[former]?.replaced) return false
+  }
+  return known.key === successor
 }
 
 const DISTRUSTED = 'is distrusted, because the name was blocked or another key was accepted for it'
