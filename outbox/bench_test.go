@@ -5,6 +5,8 @@ import (
 	"encoding/binary"
 	"fmt"
 	"log/slog"
+	"math"
+	"regexp"
 	"runtime"
 	"slices"
 	"testing"
@@ -149,28 +151,41 @@ func BenchmarkLatency(b *testing.B) {
 	}
 }
 
-// BenchmarkMemory reports by how much the live heap of the relay and the nodes grows during a drain.
+// BenchmarkMemory reports the most live heap that the relay and its client have during a drain.
 func BenchmarkMemory(b *testing.B) {
-	for _, rows := range []int{50_000, 500_000} {
+	for _, rows := range []int{25_000, 250_000} {
 		b.Run(fmt.Sprint(rows), func(b *testing.B) {
 			s := newBenchSite(b, 1024)
 			mailbox := s.createMailbox("box")
-			s.timeSender(s.createMailbox("warm"), 100_000) // That fills the nodes' caches.
-			measureHeap := func() float64 {
-				var stats runtime.MemStats
-				runtime.GC()
-				runtime.ReadMemStats(&stats)
-				return float64(stats.HeapAlloc) / (1 << 20)
-			}
 			for b.Loop() {
 				s.fillOutbox(mailbox, rows)
-				before, most := measureHeap(), 0.0
+				most := 0.0
 				s.timeRelay(mailbox, func() {
-					most = max(most, measureHeap())
+					most = max(most, measureRelayHeap())
 					time.Sleep(200 * time.Millisecond)
 				})
-				b.ReportMetric(most-before, "MiB")
+				b.ReportMetric(most/(1<<20), "MiB")
 			}
 		})
 	}
 }
+
+// measureRelayHeap estimates from the heap profile how many live bytes the relay, its client and its database driver
+// have. The nodes run in the same process, and their heap does grow with their backlog.
+func measureRelayHeap() (bytes float64) {
+	runtime.GC()
+	n, _ := runtime.MemProfile(nil, false)
+	records := make([]runtime.MemProfileRecord, 2*n)
+	n, _ = runtime.MemProfile(records, false)
+	isRelay := func(pc uintptr) bool { return relayFunction.MatchString(runtime.FuncForPC(pc).Name()) }
+	for _, r := range records[:n] {
+		if slices.ContainsFunc(r.Stack(), isRelay) {
+			size := float64(r.InUseBytes()) / float64(r.InUseObjects())
+			chanceOfSample := 1 - math.Exp(-size/float64(runtime.MemProfileRate))
+			bytes += float64(r.InUseBytes()) / chanceOfSample
+		}
+	}
+	return bytes
+}
+
+var relayFunction = regexp.MustCompile(`sealmq/client|jackc/|sealmq/outbox\.\(\*(Relay|term|lane)\)`)
