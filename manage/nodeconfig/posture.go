@@ -3,16 +3,19 @@ package nodeconfig
 import (
 	"bytes"
 	"errors"
+	"io"
 	"io/fs"
 	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
 	"runtime/debug"
+	"syscall"
 	"time"
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/internal/sys/process"
+	"github.com/sealmq/sealmq/internal/signing"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -122,8 +125,9 @@ func isNear(dir string, names ...string) (found, known bool) {
 	known = err == nil
 	for range 4 {
 		for _, name := range names {
-			_, err := os.Stat(filepath.Join(dir, name))
-			if err == nil {
+			path := filepath.Join(dir, name)
+			_, err := os.Stat(path)
+			if err == nil && !namesExternalKey(path) {
 				return true, true
 			}
 			known = known && !errors.Is(err, fs.ErrPermission)
@@ -131,6 +135,19 @@ func isNear(dir string, names ...string) (found, known bool) {
 		dir = filepath.Dir(dir)
 	}
 	return false, known
+}
+
+// namesExternalKey reports whether a key file only refers to a key in an HSM or KMS. It reads no further than that.
+func namesExternalKey(path string) bool {
+	const mark = "-----BEGIN " + signing.BlockType
+	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	start := make([]byte, len(mark))
+	_, err = io.ReadFull(f, start)
+	return err == nil && string(start) == mark
 }
 
 // commitMillis returns the time of the commit from which this program was built, or 0.

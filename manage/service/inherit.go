@@ -133,7 +133,7 @@ func (a *addition) adviseOnFormerKeys() {
 		a.Say("warning: this cluster's organisation has not signed the former keys of %s, so their waiting messages "+
 			"will not open here. Run these commands for each receiver, which may be the service itself, and leave "+
 			"out any key of a thief. The first pins the present key in place of any other, and is needed only "+
-			"without a pin:\n  sealmq --context RECEIVER trust add %[1]s %x\n  %s", a.Name, present,
-			strings.Join(commands, "\n  "))
+			"without a pin. If a successor was signed late, move --before to a day after that:\n"+
+			"  sealmq --context RECEIVER trust add %[1]s %x\n  %s", a.Name, present, strings.Join(commands, "\n  "))
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/sealmq/sealmq/client"
@@ -81,6 +82,10 @@ func (t *stolenKeyReplacement) checkFile(ctx context.Context) (err error) {
 	}
 	if t.issued.Name.Role != pki.Service {
 		return fail.Usage("--stolen is for services. Block %s, and then use --new-key", t.issued.Name.Principal())
+	}
+	if err := t.probeSigningKeys(t.ca, true); err != nil {
+		return fail.Advise(err, "%s. The service is not blocked yet, which needs no key: sealmq block %s",
+			strings.TrimSuffix(fail.Explain(err).Hint, "."), shell.Quote(t.issued.Name.Principal()))
 	}
 	if err := t.readKeys(t.issued.Name.ID); err != nil {
 		return err

@@ -158,6 +158,9 @@ func (u Update) FromCA(ctx context.Context, caDir string, operator *client.Clien
 	if err != nil {
 		return err
 	}
+	if err := u.probeSigningKeys(caDir, newKey); err != nil {
+		return err
+	}
 	if err := u.checkService(ctx, caDir, issued, operator, newKey); err != nil {
 		return err
 	}
@@ -199,8 +202,7 @@ func (u Update) revokeReplaced(ctx context.Context, ca string, operator *client.
 	return nil
 }
 
-// findIssued returns the newest certificate that the CAs have issued for the file's key, unless that is retired. It
-// fails if the keys that an update may need cannot sign.
+// findIssued returns the newest certificate that the CAs have issued for the file's key, unless that is retired.
 func (u Update) findIssued(caDir string) (*ca.Certificate, error) {
 	own, err := readPublicKeys(u.Parts)
 	if err != nil {
@@ -219,7 +221,27 @@ func (u Update) findIssued(caDir string) (*ca.Certificate, error) {
 		return nil, fail.Usage("the certificate in %s was retired or replaced: use the newest copy of the file",
 			u.out.Path)
 	}
-	return issued, ca.ProbeKeys(caDir, ca.SigningKey.VouchesForServices)
+	return issued, nil
+}
+
+// probeSigningKeys fails if the update needs a signature that it cannot get. Most updates need none, and must work
+// without the keys, because they also distribute the successors of lost ones.
+func (u Update) probeSigningKeys(caDir string, newKey bool) error {
+	if !newKey && !u.awaitsSignature(caDir) {
+		return nil
+	}
+	return ca.ProbeKeys(caDir, ca.SigningKey.VouchesForServices)
+}
+
+// awaitsSignature reports whether the file has been rekeyed, and the organisation still signs another key of its name.
+func (u Update) awaitsSignature(caDir string) bool {
+	signer, _ := ca.OpenOrganisation(caDir) // The steps that follow report what cannot be read.
+	name, key, _, err := envelope.PublicIdentity(u.Parts[credentials.Identity])
+	if err != nil || !signer.CanSign() || u.Parts[credentials.Lineage] == nil {
+		return false
+	}
+	signed, _ := signer.Name(name)
+	return signed != nil && signed.Key != key
 }
 
 // saveWithIssued saves the file with a certificate, the present CAs and the present nodes.
