@@ -114,8 +114,8 @@ export function acceptanceOf(c: Claim, { trust, moved, replaced: at = 0 }: Stand
 }
 
 /**
- * Returns the acceptance of a former key after a late signature for its successor. Only the statement from the very next
- * rekey counts, or a node could revive a key by hiding all statements but the newest.
+ * Returns the acceptance of a former key after a late signature for its successor. Only the statement from the very
+ * next rekey counts, or a node could revive a key by hiding all statements but the newest.
  */
 export function extendOverlap(
   c: Claim,
