@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker"
-	"github.com/sealmq/sealmq/internal/sys/process"
 	"github.com/sealmq/sealmq/internal/signing"
+	"github.com/sealmq/sealmq/internal/sys/process"
 	"github.com/sealmq/sealmq/wire"
 )
 

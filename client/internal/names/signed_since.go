@@ -16,7 +16,9 @@ func (d *Directory) SignedSince(ctx context.Context, claim *pinstore.Claim) (tim
 	if err != nil || !q.ofName.known {
 		return time.Time{}, err
 	}
-	judge := func(keys []*org.Statement) org.Verdict { return org.Judge(keys, claim.Name, claim.Keys(), d.host.Now()) }
+	judge := func(keys []*org.Statement) org.Verdict {
+		return org.Judge(keys, claim.Name, claim.Keys(), d.host.Now())
+	}
 	q.enough = func(keys, _ []*org.Statement) bool { return judge(keys).SignsKey(claim.Key) }
 	keys, _, failed := d.findStatements(ctx, q)
 	if failed != nil && failed.Retryable {
