@@ -66,6 +66,7 @@ func TestDeployments(t *testing.T) {
 		for address == "" && lines.Scan() {
 			address = regexp.MustCompile(`127\.0\.0\.1:\d+`).FindString(lines.Text())
 		}
+		h.OK(lines.Err())
 		harness.Eventually(t, "the readiness of the "+name, func() bool {
 			request, _ := http.NewRequest(http.MethodGet, "http://"+address+"/readyz", nil)
 			answer, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(request)
