@@ -9,11 +9,12 @@ import { asError, isCode, OUTDATED_CREDENTIALS, SealMQError } from './error.js'
 import { PATIENCE } from './files/lock.js'
 import { Clocks } from './keys/clocks.js'
 import { learnExtension } from './keys/extension.js'
+import type { Admit, Expected } from './pins/admission.js'
 import { pinOf } from './pins/combine.js'
 import { ownerEntry, recordEntry } from './pins/format.js'
 import { Claim } from './pins/names.js'
 import { admits, awaitsOwner, compare, type Newest, newestOf, sameOwner } from './pins/newest.js'
-import { type Admit, type Expected, intrudesAtHome, mayAwaitReplies, pinOwner } from './pins/owners.js'
+import { intrudesAtHome, mayAwaitReplies, pinOwner } from './pins/owners.js'
 import { Shared, Turn } from './wait.js'
 
 /** What was known about a mailbox at one time. */

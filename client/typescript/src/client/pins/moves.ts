@@ -1,21 +1,11 @@
 // The rule by which an owner that the client has learned yields to a newer title; see docs/reference/trust.md.
 import { SealMQError, shellWord } from '../error.js'
 import { OVERLAP } from '../org/statement.js'
+import type { OwnerClaim } from './admission.js'
 import { pinOf } from './combine.js'
 import { originNote, ownerEntry } from './format.js'
-import { heeds, type PinAuthority } from './marks.js'
-import type { OwnerClaim } from './owners.js'
+import { heeds } from './marks.js'
 import { isLearned, MARK, type Owner, type Pinned } from './state.js'
-
-/** What the organisation of a mailbox says about its owner. */
-export interface TitleClaim {
-  /** When the client has asked. */
-  at: number
-  by?: PinAuthority
-  enforced: boolean
-  /** When a valid title for this very name and mailbox was signed, or 0. */
-  exact: number
-}
 
 /** Returns the entries that pin the claim's owner. `former` is the owner that yields to it, if any. */
 export function ownerEntries(claim: OwnerClaim, former = ''): Buffer[] {

@@ -1,46 +1,12 @@
 // The rules by which a mailbox belongs to a name; see docs/reference/trust.md.
 import { SealMQError, shellWord } from '../error.js'
+import type { Expected, OwnerClaim } from './admission.js'
 import { pinOf } from './combine.js'
 import { ownerEntry } from './format.js'
-import type { PinAuthority } from './marks.js'
-import { adviseTitle, hasNewerTitle, mayYield, OwnerChanged, ownerEntries, type TitleClaim } from './moves.js'
+import { adviseTitle, hasNewerTitle, mayYield, OwnerChanged, ownerEntries } from './moves.js'
 import { type Claim, meet, otherPrincipal, PINS_FULL, type Standing } from './names.js'
 import { type Pinned, PINS_MAX } from './state.js'
 import type { Change } from './store.js'
-
-/** Who must own a mailbox: a key or one of its successors, else a name. */
-export interface Expected {
-  name: string
-  key?: string
-}
-
-/** What the client has found out about an owner before it asks the pins. */
-export interface Admission {
-  by?: PinAuthority
-  /** Since when the organisation has signed the key, if the client requires that. */
-  signed?: number
-  /** Whether the organisation has signed that the name may own the mailbox. */
-  titled?: boolean
-  title?: TitleClaim
-  /** Whether a publisher has named this owner. */
-  allowed?: boolean
-}
-
-/** Throws unless a message may be sealed to an owner. */
-export type Admit = (owner: Claim) => Promise<Admission>
-
-export interface OwnerClaim extends Admission {
-  signer: Claim
-  mailbox: string
-  /** The name of the client's identity. */
-  me: string
-  /** By the message that is being sent. */
-  wanted?: Expected
-  /** Who has named the mailbox for answers. */
-  asker?: Expected
-  /** The owner gets only the messages that require it, and is not pinned as the owner. */
-  replyOnly?: boolean
-}
 
 /** Whether the client has a reason for this owner, whatever the mailbox is called. */
 const isCertain = ({ signer, me, wanted, allowed, titled }: OwnerClaim): boolean =>

@@ -8,7 +8,7 @@ import type { Connection } from '../conn/connection.js'
 import type { Nodes } from '../conn/nodes.js'
 import { CALL_OPTIONS, type CallOptions, deadlineOf } from '../conn/retry.js'
 import { checkFlag, inRange, only, SealMQError, usual } from '../error.js'
-import type { Admit, Expected } from '../pins/owners.js'
+import type { Admit, Expected } from '../pins/admission.js'
 import { propagate } from './propagation.js'
 import { Step, type StepInput } from './step.js'
 
