@@ -16,7 +16,7 @@ import (
 var fragmentImports = []string{
 	"context", "database/sql", "encoding/json", "errors", "fmt", "io", "log", "net/http", "os", "os/signal", "syscall",
 	"testing", "time", module + "/client", module + "/client/clienttest", module + "/client/otelsealmq",
-	module + "/client/handlertest",
+	module + "/client/handlertest", module + "/envelope",
 }
 
 // readersProgram declares what the fragments expect the reader's program to have.
@@ -40,6 +40,19 @@ var (
 	archive                 func(string, any, []byte) error
 	save                    func(any, io.Reader) error
 	priceOf                 func([]byte) []byte
+
+	box, own, topic, fingerprint string
+	due, since            time.Time
+	cursor                client.Cursor
+	failure               *client.Error
+	middleware            client.Middleware
+	proof                 *envelope.Receipt
+	published             client.Published
+	record                func(context.Context, *client.Receipt) error
+	sender                *client.Sender
+	sent                  client.Sent
+	shown                 client.Mailbox
+	stored                *client.StoredMessage
 )
 
 type (
