@@ -183,6 +183,10 @@ test-python: python-package ## the Python package as an installed wheel, and its
 	cd client/python && '$(VENV)/bin/python' -I -m pytest -q -p no:cacheprovider \
 	  -o faulthandler_timeout=600 -o faulthandler_exit_on_timeout=true $(if $(RUN),-k '$(RUN)')
 
+test-guides: python-tools client/typescript/node_modules/.package-lock.json ## type-check the guides' tables of calls for Node.js and Python; needs Node.js and micromamba
+	$(TEST) -count=1 -run '^TestGuideCallsIn(NodeJS|Python)$$' ./test/repo \
+	  -tsc '$(CURDIR)/client/typescript/node_modules/.bin/tsc' -mypy '$(PACKAGE_ENV)/bin/mypy'
+
 bench-python: python-package client/typescript/node_modules/.package-lock.json ## the Python package beside boto3 and the Node.js client, in about ten minutes
 	cd client/typescript && npx tsc
 	'$(VENV)/bin/python' client/python/bench/compare.py
@@ -356,5 +360,5 @@ fuzz: ## every fuzz target for ten seconds on one CPU; FUZZTIME= for another tim
 	  xargs -n 2 -P "$$(getconf _NPROCESSORS_ONLN)" sh -c \
 	  '$(GO) test -vet=off -run "^$$" -fuzz "^$$1$$" -fuzztime $(FUZZTIME) -parallel 1 "$$0" || { echo "$$1 has failed" >&2; exit 1; }'
 
-.PHONY: help ci release-check lint test-repo build packages test-packages vulns demo test test-race test-full test-tools test-outbox test-pipeline pipeline-tools test-js python-tools python-package test-python bench-python conformance lies lies-planted interop interop-python docs chart test-deploy browser check promises claims bench bench-peers bench-readme generate prove prove-sample sim sim-years sim-exact sim-planted stores soak fuzz
+.PHONY: help ci release-check lint test-repo build packages test-packages vulns demo test test-race test-full test-tools test-outbox test-pipeline pipeline-tools test-js python-tools python-package test-python test-guides bench-python conformance lies lies-planted interop interop-python docs chart test-deploy browser check promises claims bench bench-peers bench-readme generate prove prove-sample sim sim-years sim-exact sim-planted stores soak fuzz
 .DEFAULT_GOAL := help
