@@ -69,6 +69,8 @@ type Message struct {
 	counted    bool             // the node has said Failures
 	subscribed bool             // a subscription keeps the lease, even through an outage
 	stranger   bool             // the sender is not pinned
+	ordered    bool             // see OrderKeyHash
+	orderHash  [8]byte          // likewise
 	mark       sealMark         // see Digest
 	session    *acceptedSession // nil unless the message was received
 	replyKey   *[32]byte        // see ReplyToOther

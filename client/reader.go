@@ -219,6 +219,7 @@ func (r *reader) newMessage(item *wire.DeliverItem) *Message {
 		ID: MessageID(item.Header.ID), Seq: item.Seq, Attempt: int(item.Attempts),
 		StoredAt: time.UnixMilli(item.StoredMillis).UTC(), c: r.c,
 	}
+	m.orderHash, m.ordered = item.Header.OrderingKey()
 	if h, ok := item.History(); ok {
 		m.Failures, m.LastTry, m.counted = int(h.Failures), h.LastTry, true
 		m.AfterGap = h.AfterGap

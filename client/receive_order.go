@@ -39,6 +39,15 @@ func (o *subscribeOptions) leasedPerKey() int {
 	return o.perKey
 }
 
+// OrderKeyHash returns the hash by which the nodes know the [OrderKey] of a received message. The key itself is not
+// sent. Messages of one mailbox with the same key have the same hash. ok is false if the message has no key.
+func (m *Message) OrderKeyHash() (hash [8]byte, ok bool) {
+	if m == nil {
+		return hash, false
+	}
+	return m.orderHash, m.ordered
+}
+
 // orderKey identifies an ordering key among those of all mailboxes. The hash is zero for a strict mailbox.
 type orderKey struct {
 	mailbox [16]byte

@@ -163,7 +163,7 @@ func (l *lane) sendRows(rows []*row) []result {
 	var pending []*client.Pending
 	var invalid error
 	for _, r := range rows {
-		if options, invalid = r.appendOptions(options[:len(shared)]); invalid != nil {
+		if options, invalid = r.appendOptions(options[:len(shared)], l.destination); invalid != nil {
 			break
 		}
 		pending = append(pending, sender.Send(ctx, r.body, options...))

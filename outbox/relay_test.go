@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -65,6 +66,26 @@ func TestRestrictedRolesSendEveryColumnThroughAPooler(t *testing.T) {
 		if _, err := app.pool.Exec(ctx, qualify(sql, app.schema)); err == nil {
 			t.Errorf("the application may run %s", sql)
 		}
+	}
+}
+
+func TestAFIFOQueueGetsTheOrderingKeyAsItsGroup(t *testing.T) {
+	s := newSite(t, "box", "box.fifo")
+	s.insert("box", "a1")
+	s.insert("box.fifo", "a1 2")
+	for _, headers := range []string{`{"sqs:group": "own"}`, `{"full": "` + strings.Repeat("x", 1015) + `"}`} {
+		s.exec(`INSERT INTO {schema}.outbox (destination, body, order_key, headers) VALUES ('box.fifo', 'a', 'a', $1)`,
+			headers)
+	}
+	s.startRelay()
+	s.awaitBacklog("")
+	var groups []string
+	for _, m := range append(s.expect("box", "a1"), s.take("box.fifo", 4)...) {
+		groups = append(groups, m.Mailbox+" "+string(m.Body)+":"+m.Headers["sqs:group"])
+	}
+	slices.Sort(groups)
+	if got := strings.Join(groups, ", "); got != "box a1:, box.fifo 2:, box.fifo a1:a, box.fifo a:, box.fifo a:own" {
+		t.Errorf("the groups are %s", got)
 	}
 }
 

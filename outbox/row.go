@@ -2,11 +2,13 @@ package outbox
 
 import (
 	"encoding/json"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/envelope"
 )
 
 // A row is a waiting message.
@@ -56,21 +58,48 @@ var priorities = map[string]client.Priority{
 	"low": client.PriorityLow, "high": client.PriorityHigh, "urgent": client.PriorityUrgent,
 }
 
-// appendOptions appends the options with which the row is sent. It fails only for a row that has bypassed the trigger.
-func (r *row) appendOptions(options []client.SendOption) ([]client.SendOption, error) {
-	options = append(options, client.InboxToken(r.token))
-	if r.headers != nil {
-		var headers client.Headers
-		if json.Unmarshal(r.headers, &headers) != nil {
-			return nil, &client.Error{Code: client.CodeBadRequest, Detail: "headers must be an object of strings"}
+// The SQS API serves a mailbox with fifoSuffix as a FIFO queue, and returns groupHeader as the MessageGroupId.
+const (
+	fifoSuffix  = ".fifo"
+	groupHeader = "sqs:group"
+)
+
+// collectHeaders returns the headers with which the row is sent to a mailbox.
+func (r *row) collectHeaders(mailbox string) (client.Headers, error) {
+	var headers client.Headers
+	if r.headers != nil && json.Unmarshal(r.headers, &headers) != nil {
+		return nil, &client.Error{Code: client.CodeBadRequest, Detail: "headers must be an object of strings"}
+	}
+	set := func(name, value string) {
+		if value == "" {
+			return
 		}
+		if headers == nil {
+			headers = client.Headers{}
+		}
+		headers[name] = value
+	}
+	set("traceparent", r.traceparent)
+	set("tracestate", r.tracestate)
+	// Receivers do not learn an ordering key, so a FIFO queue gets it as a header too. If there is no room, the row is
+	// still sent, and the sidecar derives a group from the key's hash.
+	if strings.HasSuffix(mailbox, fifoSuffix) && headers[groupHeader] == "" {
+		if set(groupHeader, r.orderKey); envelope.CheckHeaders(headers) != nil {
+			delete(headers, groupHeader)
+		}
+	}
+	return headers, nil
+}
+
+// appendOptions appends the options with which the row is sent. It fails only for a row that has bypassed the trigger.
+func (r *row) appendOptions(options []client.SendOption, mailbox string) ([]client.SendOption, error) {
+	options = append(options, client.InboxToken(r.token))
+	headers, err := r.collectHeaders(mailbox)
+	if err != nil {
+		return nil, err
+	}
+	if len(headers) > 0 {
 		options = append(options, client.WithHeaders(headers))
-	}
-	if r.traceparent != "" {
-		options = append(options, client.Header("traceparent", r.traceparent))
-	}
-	if r.tracestate != "" {
-		options = append(options, client.Header("tracestate", r.tracestate))
 	}
 	if r.contentType != "" {
 		options = append(options, client.ContentType(r.contentType))

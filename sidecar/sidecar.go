@@ -69,7 +69,7 @@ type Config struct {
 	Push         push.Config
 
 	SQSGroupBatches, SQSKeepOpen, SQSShortKeys, SQSAcceptDenyPolicies bool // see [sqs.Options]
-	SQSDeleteExpired, SQSPurgeDead                                    bool // likewise
+	SQSDeleteExpired, SQSPurgeDead, SQSPlainURLs, SQSInboxKeys        bool // likewise
 
 	Memory        int64           // see [backend.Config]
 	Timeout       time.Duration   // see [backend.Config]

@@ -48,6 +48,10 @@ func (c *call) checkHeaders() (claim sigv4.Claim, err error) {
 		return claim, unusableTokens(c.tokens.Usable())
 	case hasToken:
 		return claim, errInvalidClientTokenID.errorf("a token in the URL needs the sidecar's --sqs-url-token-file")
+	case c.plainURLs && strings.HasPrefix(r.URL.Path, "/"+account+"/") && !isPresigned(r):
+		e := asAPIError(err)
+		return claim, e.kind.errorf("%s. Under --sqs-plain-urls, a queue's URL has no token, so a client that relies "+
+			"on the token must post to the endpoint", e.message)
 	case isPresigned(r):
 		return claim, errUnsupportedOperation.errorf("the SealMQ sidecar does not support presigned URLs. Sign the " +
 			"request in its Authorization header")
@@ -91,6 +95,21 @@ func (c *call) checkURLToken() error {
 		return errAccessDenied.errorf("a request with a token in its URL must be a POST")
 	}
 	c.scope, c.basePath = token.URL, tokenPath+escaped
+	return nil
+}
+
+// checkTokenStays looks for the endpoint with its token in a message, whose receiver could act as this identity with
+// it. Libraries put queue URLs into messages without being asked, as JMS does for a reply.
+func (c *call) checkTokenStays(f *sendFields) error {
+	if c.basePath == "" || !f.contains(c.basePath) {
+		return nil
+	}
+	if c.plainURLs {
+		return errInvalidParameterValue.errorf("the message contains the token of the sidecar's endpoint. Send the " +
+			"queue's name, or the URL that GetQueueUrl returns")
+	}
+	c.messages.warnings.Warn("a message contains the token of the SQS endpoint, with which its receiver can act as " +
+		"this identity. Start the sidecar with --sqs-plain-urls, and replace the token if it comes from a file")
 	return nil
 }
 

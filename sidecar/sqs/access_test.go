@@ -88,6 +88,49 @@ func TestURLToken(t *testing.T) {
 	})
 }
 
+func TestPlainURLsKeepTheTokenOutOfMessages(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		const token = "url-token-0123456789"
+		start := func(plain bool) (s *endpoint, address string) {
+			s = w.sidecar("shop", func(c *sidecar.Config) { c.SQSURLTokens, c.SQSPlainURLs = []string{token}, plain })
+			return s, s.URL + "/sqs-token/" + token
+		}
+		s, address := start(true)
+		w.create("dead")
+		w.create("jobs", "RedrivePolicy", redriveTo("dead", "1"))
+		queue := s.URL + "/000000000000/jobs"
+		for _, request := range [][]string{
+			{"CreateQueue", "QueueName", "jobs"}, {"GetQueueUrl", "QueueName", "jobs"}, {"ListQueues"},
+			{"ListDeadLetterSourceQueues", "QueueUrl", "dead"},
+		} {
+			a := s.do(formRequest(address, form(request[0], request[1:]...)))
+			if s.answersXML(a, 200, ">"+queue+"<"); strings.Contains(string(a.body), token) {
+				t.Errorf("the answer has the token: %s", a.body)
+			}
+		}
+		replyTo := func(url string) string {
+			return form("SendMessage", "QueueUrl", queue, "MessageBody", "a", "MessageAttribute.1.Name", "ReplyTo",
+				"MessageAttribute.1.Value.DataType", "String", "MessageAttribute.1.Value.StringValue", url)
+		}
+		s.answersXML(s.do(formRequest(address, replyTo(queue))), 200, "<MessageId>")
+		astray := formRequest(queue, replyTo(queue))
+		sigv4.Sign(astray, nil, sigv4.Credentials{AccessKey: "unused", Secret: "unused"}, "sealmq", time.Now())
+		s.answersXML(s.do(astray), 403, "--sqs-plain-urls")
+		for _, leak := range []string{
+			replyTo(address + "/000000000000/jobs"), form("SendMessage", "QueueUrl", queue, "MessageBody", address),
+		} {
+			s.answersXML(s.do(formRequest(address, leak)), 400, "contains the token")
+		}
+		w.holds("jobs", 1)
+
+		released, address := start(false)
+		released.answersXML(released.do(formRequest(address, replyTo(address))), 200, "<MessageId>")
+		if log := released.Log(); !strings.Contains(log, "--sqs-plain-urls") || strings.Contains(log+s.Log(), token) {
+			t.Errorf("the log is: %s", log)
+		}
+	})
+}
+
 func TestURLTokenNeedsLoopback(t *testing.T) {
 	proxies, _ := ingress.ParseRanges("127.0.0.1")
 	for _, c := range []sidecar.Config{

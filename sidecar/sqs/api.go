@@ -43,6 +43,8 @@ type Options struct {
 	DeleteExpired      bool // new queues get the shortest dead-keep
 	PurgeDead          bool // PurgeQueue also deletes the dead letters of the mailbox
 	AcceptDenyPolicies bool // a Policy that denies something is stored, although it has no effect
+	PlainURLs          bool // queue URLs lack the token of the endpoint, and no message may contain it
+	InboxKeys          bool // a receiver that asks for all message attributes gets the inbox key too
 }
 
 // API is the HTTP handler of the SQS API.
@@ -59,7 +61,7 @@ type API struct {
 	movers     movers
 
 	groupBatches, keepOpen, shortKeys, acceptDenials bool // see Options
-	deleteExpired, purgeDead                         bool // likewise
+	deleteExpired, purgeDead, plainURLs, inboxKeys   bool // likewise
 }
 
 // New returns the handler of the SQS API.
@@ -84,7 +86,7 @@ func New(o Options) (*API, error) {
 		movers:     newMovers(),
 
 		groupBatches: o.GroupBatches, keepOpen: o.KeepOpen, acceptDenials: o.AcceptDenyPolicies, shortKeys: o.ShortKeys,
-		deleteExpired: o.DeleteExpired, purgeDead: o.PurgeDead,
+		deleteExpired: o.DeleteExpired, purgeDead: o.PurgeDead, plainURLs: o.PlainURLs, inboxKeys: o.InboxKeys,
 	}, nil
 }
 

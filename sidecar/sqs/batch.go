@@ -1,6 +1,7 @@
 package sqs
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 )
@@ -60,27 +61,61 @@ type failedEntry struct {
 	SenderFault bool
 }
 
+// idempotence says whether an action can be repeated without harm after an unknown outcome.
+type idempotence bool
+
+const (
+	idempotent    idempotence = true
+	notIdempotent idempotence = false
+)
+
 // batchResults returns the output of a batch from the error of each entry. success returns the result of an entry that
-// has none. If every entry has failed because the queue is missing or forbidden, so does the whole batch, as at Amazon.
-func batchResults[E hasEntry, R any](entries []E, errs []error, success func(i int) R) (*batchOutput[R], error) {
+// has none.
+func batchResults[E hasEntry, R any](entries []E, errs []error, action idempotence, success func(i int) R,
+) (*batchOutput[R], error) {
 	out := &batchOutput[R]{Successful: make([]R, 0, len(entries)), Failed: []failedEntry{}}
-	var whole error
+	var failures []*apiError
 	for i, err := range errs {
 		if err == nil {
 			out.Successful = append(out.Successful, success(i))
 			continue
 		}
 		e := asAPIError(err)
-		if e.kind == errQueueDoesNotExist || e.kind == errAccessDenied {
-			whole = e
-		}
+		failures = append(failures, e)
 		out.Failed = append(out.Failed, failedEntry{entries[i].entry(), e.kind.code, e.message, e.senderFault()})
 	}
-	certain := !slices.ContainsFunc(errs, func(err error) bool {
-		return err == nil || asAPIError(err).kind == errInternalFailure
-	})
-	if whole != nil && certain {
-		return nil, whole
+	if len(out.Successful) == 0 {
+		if whole := chooseBatchError(failures, action); whole != nil {
+			return nil, whole
+		}
 	}
 	return out, nil
+}
+
+// chooseBatchError returns the error of a batch in which every entry has failed, or nil if the caller needs the error
+// of each. A missing or forbidden queue fails the whole batch, as at Amazon. So do errors that may pass, because SDKs
+// retry only a request that has failed as a whole.
+func chooseBatchError(failures []*apiError, action idempotence) *apiError {
+	var unknown, ofQueue, passing *apiError
+	lasting := false
+	for _, e := range failures {
+		switch e.kind {
+		case errInternalFailure:
+			unknown = e
+		case errQueueDoesNotExist, errAccessDenied:
+			ofQueue = e
+		case errRequestThrottled, errServiceUnavailable:
+			passing = e
+		case errPredecessorFailed: // Another entry has the cause.
+		default:
+			lasting = true
+		}
+	}
+	switch {
+	case unknown == nil && ofQueue != nil:
+		return ofQueue
+	case lasting, ofQueue != nil, unknown != nil && action == notIdempotent:
+		return nil
+	}
+	return cmp.Or(unknown, passing) // The other errors would promise that the request had no effect.
 }

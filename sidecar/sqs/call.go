@@ -22,7 +22,7 @@ type call struct {
 	xml     bool   // the request uses the Query protocol
 	scope   token.Scope
 	// basePath is the part of the path that has a token, if any. Some clients send requests to the URL of a queue, so
-	// that must have it too.
+	// by default that has it too.
 	basePath string
 
 	// resolved is the queue that the action has looked up, if any.
@@ -50,7 +50,11 @@ func (c *call) url(queue string) string {
 	if c.request.TLS != nil {
 		scheme = "https://"
 	}
-	return scheme + c.request.Host + c.basePath + "/" + account + "/" + queue
+	base := c.basePath
+	if c.plainURLs {
+		base = ""
+	}
+	return scheme + c.request.Host + base + "/" + account + "/" + queue
 }
 
 // arn returns the ARN of a mailbox.

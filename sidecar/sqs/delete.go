@@ -33,7 +33,8 @@ func (c *call) deleteMessageBatch(in *batchInput[deleteEntry]) (*batchOutput[bat
 	if err := in.check(); err != nil {
 		return nil, err
 	}
-	return batchResults(in.Entries, c.deleteAll(a, in.Entries), func(i int) batchEntry { return in.Entries[i].entry() })
+	errs := c.deleteAll(a, in.Entries)
+	return batchResults(in.Entries, errs, idempotent, func(i int) batchEntry { return in.Entries[i].entry() })
 }
 
 // deleteAll deletes messages, and returns one error for each entry.

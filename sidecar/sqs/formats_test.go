@@ -79,7 +79,7 @@ func FuzzWrapper(f *testing.F) {
 			}
 		}
 		// Whatever a sender has put into a message, the answer of a receive is valid JSON with the same body.
-		out := append(appendContent([]byte{'{'}, &plain, selection{names: []string{"All"}}), '}')
+		out := append(appendContent([]byte{'{'}, &incoming{content: plain}, selection{names: []string{"All"}}), '}')
 		var m struct {
 			Body, MD5OfBody, MD5OfMessageAttributes string
 			MessageAttributes                       messageAttributes

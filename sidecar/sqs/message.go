@@ -22,6 +22,11 @@ const (
 	headerTrace  = headerPrefix + "trace"
 )
 
+// inboxKeyAttribute is the message attribute with [client.Message.InboxKey]. It is no system attribute, because the SDK
+// for Java drops those that it does not know. No sidecar of any version returns a header with its prefix as an
+// attribute, so no sender can forge it.
+const inboxKeyAttribute = headerPrefix + "inbox-key"
+
 // These message attributes stand for parts of a SealMQ message that SQS does not have, in both directions.
 const (
 	fieldEncoding    = "sealmq.encoding" // "base64" if the body is not text
@@ -146,6 +151,9 @@ func (c *content) inheritTrace(trace string) {
 // setAttributes adds attributes that have been checked.
 func (c *content) setAttributes(all messageAttributes) error {
 	for name, v := range all {
+		if name == inboxKeyAttribute { // A consumer has forwarded what it got, but the new message has its own key.
+			continue
+		}
 		if isFieldAttribute(name) {
 			if err := c.setField(name, &v); err != nil {
 				return err

@@ -3,12 +3,14 @@ package sqs
 import (
 	"crypto/md5"
 	"encoding/hex"
+	"iter"
 	"maps"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"unicode"
+	"unicode/utf16"
 	"unicode/utf8"
 
 	"github.com/sealmq/sealmq/envelope"
@@ -93,7 +95,7 @@ type messageAttributes map[string]attributeValue
 func (all messageAttributes) check() error {
 	count := 0
 	for name := range all {
-		if !isFieldAttribute(name) && !isTraceAttribute(name) {
+		if !isFieldAttribute(name) && !isTraceAttribute(name) && name != inboxKeyAttribute {
 			count++
 		}
 	}
@@ -102,7 +104,7 @@ func (all messageAttributes) check() error {
 			maxMessageAttributes)
 	}
 	for name, v := range all {
-		if !isAttributeName(name) {
+		if !isAttributeName(name) && name != inboxKeyAttribute {
 			return errInvalidParameterValue.errorf("%s is not a valid name for a message attribute. Use up to %d "+
 				"letters, digits, '_' and '-', with single dots between them, and do not begin with AWS. or Amazon.",
 				shown(name), maxAttributeName)
@@ -148,7 +150,8 @@ func (all messageAttributes) checkSystem() error {
 func (all messageAttributes) size() (n int) {
 	for name, v := range all {
 		valueBytes := len(v.StringValue) + len(v.BinaryValue)
-		if !isTraceAttribute(name) || valueBytes > envelope.MaxHeadersBytes {
+		isAdded := isTraceAttribute(name) || name == inboxKeyAttribute // A forwarded message must still fit.
+		if !isAdded || valueBytes > envelope.MaxHeadersBytes {
 			n += len(name) + len(v.DataType) + valueBytes
 		}
 	}
@@ -173,6 +176,23 @@ func (all messageAttributes) checksum() string {
 		}
 	}
 	return checksum(b)
+}
+
+// warnOfJavaOrder warns if the SDK for Java would compute another checksum for attributes with these names. It sorts
+// them by UTF-16 units, and other SDKs by code points.
+func (c *call) warnOfJavaOrder(names iter.Seq[string]) {
+	var wide []string // The two orders agree on characters below the surrogates.
+	for name := range names {
+		if strings.ContainsFunc(name, func(r rune) bool { return r >= 0xD800 }) {
+			wide = append(wide, name)
+		}
+	}
+	slices.Sort(wide)
+	byUnits := func(a, b string) int { return slices.Compare(utf16.Encode([]rune(a)), utf16.Encode([]rune(b))) }
+	if !slices.IsSortedFunc(wide, byUnits) {
+		c.messages.warnings.Warn("a message has attribute names that Java sorts differently, so its SDK rejects the " +
+			"checksum of every answer with that message. Use ASCII names")
+	}
 }
 
 func appendCounted[S string | []byte](dst []byte, s S) []byte {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"time"
 
@@ -67,7 +68,7 @@ func handlesOf(messages []incoming) []string {
 }
 
 func (c *call) receiveMessage(in *receiveMessageInput) (any, error) {
-	wanted, err := newSelection(in)
+	wanted, err := c.newSelection(in)
 	if err = cmp.Or(in.check(), err); err != nil {
 		return nil, err
 	}
@@ -171,6 +172,9 @@ func (c *call) sortOut(q *queue, d *backend.Delivery, fit []incoming) []incoming
 		in := incoming{Message: m, handle: d.Handles[i], unfit: errLargeMessage}
 		if !m.IsLarge() {
 			in.content, in.unfit = contentOf(m)
+		}
+		if m.ContentType == wrapperType { // The names of headers are ASCII.
+			c.warnOfJavaOrder(maps.Keys(in.content.headers))
 		}
 		in.origin = c.originOf(&in)
 		messages = append(messages, in)

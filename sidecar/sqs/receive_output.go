@@ -34,7 +34,7 @@ var systemAttributes = []systemAttribute{
 		}
 		return m.content.headers[headerDedup]
 	}},
-	{"MessageGroupId", func(m *described) string { return m.content.headers[headerGroup] }},
+	{"MessageGroupId", func(m *described) string { return m.group }},
 	{traceAttribute, func(m *described) string { return m.content.headers[headerTrace] }},
 	{"DeadLetterQueueSourceArn", func(m *described) string { return m.sourceARN }},
 	{"SealMQAfterGap", func(m *described) string { // A sender could forge a message attribute.
@@ -55,6 +55,7 @@ type described struct {
 	*incoming
 	fifo      bool
 	sourceARN string
+	group     string
 }
 
 // selection is the attributes that a receiver has asked for.
@@ -62,10 +63,13 @@ type selection struct {
 	system []systemAttribute
 	names  []string // of message attributes, with wildcards
 	xml    bool     // the answer will be XML
+
+	inboxKey bool
 }
 
-func newSelection(in *receiveMessageInput) (s selection, err error) {
+func (c *call) newSelection(in *receiveMessageInput) (s selection, err error) {
 	s.names = in.MessageAttributeNames
+	s.inboxKey = slices.Contains(s.names, inboxKeyAttribute) || c.inboxKeys && slices.ContainsFunc(s.names, isAll)
 	asked := slices.Concat(in.AttributeNames, in.MessageSystemAttributeNames)
 	for _, name := range asked {
 		named := func(a systemAttribute) bool { return a.name == name }
@@ -108,16 +112,36 @@ func (c *call) encodeMessages(q *queue, messages []incoming, wanted selection) r
 	wanted.xml = c.xml
 	m := &described{fifo: q.fifo}
 	for i := range messages {
-		m.incoming, m.sourceARN = &messages[i], ""
+		m.incoming, m.sourceARN, m.group = &messages[i], "", messages[i].content.headers[headerGroup]
+		if m.group == "" && q.fifo {
+			m.group = deriveGroup(m.incoming, messages)
+		}
 		if m.origin.source != "" {
 			m.sourceARN = c.arn(m.origin.source)
 		}
 		b = append(append(b, `{"MessageId":"`...), messageID(m.origin.id)...)
 		b = appendReceipt(append(b, `","ReceiptHandle":"`...), q.mailbox, m.ID, m.handle)
-		b = append(appendContent(append(b, `",`...), &m.content, wanted), ',')
+		b = append(appendContent(append(b, `",`...), m.incoming, wanted), ',')
 		b = append(appendSystemAttributes(b, m, wanted), ',')
 	}
 	return append(closeJSON(b, ']'), '}')
+}
+
+// deriveGroup returns a MessageGroupId for a message that another client has sent to a FIFO queue without one, because
+// FIFO consumers such as Spring's fail without it. They handle the groups of an answer in parallel, so all messages of
+// the answer that have the same ordering key must get the same ID.
+func deriveGroup(m *incoming, answer []incoming) string {
+	hash, ordered := m.OrderKeyHash()
+	if !ordered {
+		return messageID(m.origin.id)
+	}
+	for i := range answer {
+		group := answer[i].content.headers[headerGroup]
+		if other, _ := answer[i].OrderKeyHash(); other == hash && group != "" {
+			return group
+		}
+	}
+	return hex.EncodeToString(hash[:])
 }
 
 // closeJSON ends an object or a list whose members are each followed by a comma.
@@ -130,8 +154,12 @@ func closeJSON(b []byte, end byte) []byte {
 
 // appendContent appends the members for the body and the message attributes. A body that is not text is written in
 // base64. The attribute that says so is added even if the receiver has not asked for it.
-func appendContent(b []byte, m *content, wanted selection) []byte {
+func appendContent(b []byte, in *incoming, wanted selection) []byte {
+	m := &in.content
 	attributes := m.attributes(wanted.wants)
+	if wanted.inboxKey {
+		attributes = attributes.with(inboxKeyAttribute, attributeOf(in.InboxKey(), ""))
+	}
 	if wanted.xml {
 		attributes.fitToXML()
 	}

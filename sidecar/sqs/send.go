@@ -1,12 +1,15 @@
 package sqs
 
 import (
+	"bytes"
 	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/sealmq/sealmq/client"
@@ -35,6 +38,16 @@ type sendFields struct {
 
 // size returns the size of the message as Amazon counts it, but without its trace context.
 func (f *sendFields) size() int { return len(f.MessageBody) + f.MessageAttributes.size() }
+
+// contains reports whether the body or the value of a message attribute contains s.
+func (f *sendFields) contains(s string) bool {
+	for _, v := range f.MessageAttributes {
+		if strings.Contains(v.StringValue, s) || bytes.Contains(v.BinaryValue, []byte(s)) {
+			return true
+		}
+	}
+	return bytes.Contains(f.MessageBody, []byte(s))
+}
 
 // check returns an error unless the queue accepts the message.
 func (f *sendFields) check(q *queue) error {
@@ -118,6 +131,12 @@ func (c *call) prepare(q *queue, f *sendFields) (o outgoing) {
 	}
 	if o.err = f.check(q); o.err != nil {
 		return o
+	}
+	if o.err = c.checkTokenStays(f); o.err != nil {
+		return o
+	}
+	if len(f.MessageAttributes) > 1 {
+		c.warnOfJavaOrder(maps.Keys(f.MessageAttributes))
 	}
 	if q.fifo && id == "" {
 		sum := sha256.Sum256(f.MessageBody)
@@ -271,7 +290,7 @@ func (c *call) sendMessageBatch(in *batchInput[sendEntry]) (*batchOutput[sentEnt
 	for i := range all {
 		errs[i] = all[i].err
 	}
-	return batchResults(in.Entries, errs, func(i int) sentEntry {
+	return batchResults(in.Entries, errs, notIdempotent, func(i int) sentEntry {
 		return sentEntry{in.Entries[i].batchEntry, all[i].result}
 	})
 }

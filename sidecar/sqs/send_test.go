@@ -398,3 +398,21 @@ func TestDeduplicationByContentAndGroup(t *testing.T) {
 		w.drain("a b", url)
 	})
 }
+
+func TestNamesThatJavaSortsDifferentlyGetAWarning(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		url, producer := w.create("jobs"), w.sidecar("producer")
+		for _, c := range []struct {
+			first string
+			warns bool
+		}{{"ä", false}, {"\U0001D41B", false}, {"\uFF41", true}} {
+			producer.send(url, "1", "MessageAttributes", valueMap{c.first: str("x"), "\U0001D41A": str("y")})
+			w.drain("1", url)
+			for _, s := range []*endpoint{producer, w.endpoint} {
+				if strings.Contains(s.Log(), "Java sorts") != c.warns {
+					t.Errorf("after %q, the log of %s is: %s", c.first, s.Name, s.Log())
+				}
+			}
+		}
+	})
+}

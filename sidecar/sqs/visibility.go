@@ -47,7 +47,7 @@ func (c *call) changeMessageVisibilityBatch(in *batchInput[visibilityEntry]) (*b
 		changes.Go(func() { errs[i] = c.changeVisibility(a, &in.Entries[i].visibilityFields) })
 	}
 	changes.Wait()
-	return batchResults(in.Entries, errs, func(i int) batchEntry { return in.Entries[i].entry() })
+	return batchResults(in.Entries, errs, idempotent, func(i int) batchEntry { return in.Entries[i].entry() })
 }
 
 // changeVisibility extends or shortens a lease, so that the receipt handle stays valid. A timeout of 0 ends the lease.

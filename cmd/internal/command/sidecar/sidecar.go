@@ -117,6 +117,10 @@ func NewCommand(a *cli.App) *cobra.Command {
 		"create queues with dead-keep=1m, so that expired messages do not stay readable")
 	flags.BoolVar(&cfg.SQSPurgeDead, "sqs-purge-dead", false,
 		"let PurgeQueue also delete the mailbox's dead letters, such as expired messages")
+	flags.BoolVar(&cfg.SQSPlainURLs, "sqs-plain-urls", false,
+		"leave the endpoint's token out of queue URLs, for clients that post to the endpoint")
+	flags.BoolVar(&cfg.SQSInboxKeys, "sqs-inbox-keys", false,
+		"add the attribute sqs:inbox-key for SQS receivers that ask for all attributes")
 	flags.BoolVar(&cfg.ShortHandles, "short-handles", false,
 		"hand out handles without a digest, during a rolling upgrade of sidecars")
 	flags.StringVar(&s.memory, "memory", "128MiB", "`SIZE` of the memory for the bodies of running requests")
