@@ -79,7 +79,7 @@ func (c *Client) receive(ctx context.Context, mailbox string, opts ...ReceiveOpt
 			}
 			refused = no
 		}
-		if !time.Now().Before(until) {
+		if !time.Now().Before(until) || o.isStopped() {
 			return nil, refused
 		}
 		// A message that was just given back may come again at once.
@@ -96,6 +96,9 @@ func (c *Client) receiveByPattern(ctx context.Context, pattern string, o *receiv
 	}
 	if o.sqs {
 		return nil, errs.New(CodeConfig, nil, "SQSRules and AttemptID cannot be used with a wildcard pattern")
+	}
+	if o.stop != nil {
+		return nil, errs.New(CodeConfig, nil, "StopWaiting cannot be used with a wildcard pattern")
 	}
 	if o.why != nil {
 		*o.why = wire.EmptyNotSaid

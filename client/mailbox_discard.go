@@ -19,7 +19,7 @@ func (b *mailbox) discardEpoch(ctx context.Context, epoch uint32) (n int, err er
 		parts, why, err = b.pullOnce(ctx, known, &wire.Pull{
 			Mailbox: known.Ref, Attempt: attempt, Receiver: b.c.receiver, EpochLow: epoch, EpochHigh: epoch,
 			MaxMessages: wire.BatchItems, MaxBytes: 8 << 20,
-		})
+		}, nil)
 		return err
 	})
 	if why == wire.EmptyMaxLeased || why == wire.EmptyRate {

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"math"
 	"sync"
@@ -96,12 +97,21 @@ func (b *mailbox) pull(ctx context.Context, o *receiveOptions, until time.Time,
 	var parts []*delivery
 	var r *reader
 	var why Empty
-	attempt := newID()
+	attempt, tried := newID(), false
 	inParts := !o.sqs && o.max > 1 && b.isPulledQuickly()
 	err = b.c.retry(ctx, func(ctx context.Context) (err error) {
 		if r, err = b.readerForReceive(ctx); err != nil {
 			return err
 		}
+		stop := o.stop
+		if o.isStopped() {
+			if !tried || o.attemptID != "" {
+				return nil
+			}
+			// The lost reply may have had messages, and nobody else can repeat this attempt to get them.
+			stop, until = nil, time.Now()
+		}
+		tried = true
 		r.expired, r.large, r.receipts = o.expired, o.large, o.receipts
 		low, high, _ := r.keys.Epochs()
 		m := &wire.Pull{
@@ -125,7 +135,7 @@ func (b *mailbox) pull(ctx context.Context, o *receiveOptions, until time.Time,
 		if inParts {
 			m.SetParts()
 		}
-		parts, why, err = b.pullOnce(ctx, r.known, m)
+		parts, why, err = b.pullOnce(ctx, r.known, m, stop)
 		return b.retryIfGone(err, r.known.Ref)
 	})
 	if o.why != nil {
@@ -161,8 +171,10 @@ func (b *mailbox) retryIfGone(err error, ref wire.MailboxRef) error {
 	return &e
 }
 
-// pullOnce makes one pull on one connection. It returns a delivery for each frame that has messages.
-func (b *mailbox) pullOnce(ctx context.Context, known *resolved, m *wire.Pull) ([]*delivery, Empty, error) {
+// pullOnce makes one pull on one connection. It returns a delivery for each frame that has messages. stop ends
+// the pull's wait, and may be nil.
+func (b *mailbox) pullOnce(ctx context.Context, known *resolved, m *wire.Pull, stop <-chan struct{},
+) ([]*delivery, Empty, error) {
 	c := b.c
 	group := c.transport.KnownGroup(b.slot)
 	conn, err := b.connectLeader(ctx, known)
@@ -170,15 +182,31 @@ func (b *mailbox) pullOnce(ctx context.Context, known *resolved, m *wire.Pull) (
 		return nil, 0, err
 	}
 	rules, _ := m.SQSRules()
-	p := &pullCall{Call: transport.NewCall(m), c: c, named: rules.NamedAttempt, inParts: m.Parts(), began: time.Now()}
+	p := &pullCall{
+		Call: transport.NewCall(m), c: c, named: rules.NamedAttempt, inParts: m.Parts(), began: time.Now(),
+		stop: stop, ended: ctx.Done(),
+	}
 	if !conn.Enqueue(p) {
 		return nil, 0, errs.Unreachable(errs.ErrNotSent, "the connection to node %s was closed", conn.Node)
+	}
+	select {
+	case <-p.Done:
+	case <-stop:
+		conn.Enqueue(endWaitNote{p})
+	case <-ctx.Done():
+		conn.Enqueue(endWaitNote{p})
 	}
 	select {
 	case <-p.Done:
 	case <-ctx.Done():
 		p.abandon()
 		return nil, 0, errs.Ended(context.Cause(ctx), nil, false)
+	}
+	if errors.Is(p.Err, errPullUnwanted) {
+		if ctx.Err() != nil {
+			return nil, 0, errs.Ended(context.Cause(ctx), nil, false)
+		}
+		return nil, 0, nil
 	}
 	if p.malformed != nil {
 		return nil, 0, &Error{Code: CodeInternal, Outcome: Definite, Err: p.malformed}
@@ -263,7 +291,7 @@ func (b *mailbox) readerForReceive(ctx context.Context) (*reader, error) {
 		Mailbox: known.Ref, Attempt: newID(), Receiver: newID(), EpochLow: math.MaxUint32, EpochHigh: math.MaxUint32,
 		MaxMessages: 1, MaxBytes: 1,
 	}
-	if _, _, denied := b.pullOnce(ctx, known, probe); errs.Is(denied, CodePermissionDenied) {
+	if _, _, denied := b.pullOnce(ctx, known, probe, nil); errs.Is(denied, CodePermissionDenied) {
 		e := *errs.As(b.c.explainDenial(b.name, wire.ActionReceive, denied))
 		e.Hint = onlyOwnerHint(known.Owner) // a grant would not help
 		return nil, &e

@@ -11,7 +11,10 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-var errPullParts = errors.New("the node has split the reply to a pull into invalid parts")
+var (
+	errPullParts    = errors.New("the node has split the reply to a pull into invalid parts")
+	errPullUnwanted = errors.New("the pull was not sent, because its caller has stopped waiting")
+)
 
 // pullCall collects the reply to a pull. If the caller has stopped waiting, the messages go back to the mailbox. The
 // parts of a reply that fails are dropped: either the node has taken their messages back, or a retry gets them again.
@@ -21,6 +24,9 @@ type pullCall struct {
 	named   bool // the messages stay leased instead: see AttemptID
 	inParts bool // see [wire.Pull.SetParts]
 	began   time.Time
+
+	stop, ended <-chan struct{} // If either is closed, the caller wants no further messages.
+	request     uint32          // 0 until the pull is sent. Only the connection's writer uses it.
 
 	mu        sync.Mutex
 	parts     []*delivery
@@ -36,9 +42,29 @@ type pullCall struct {
 var _ transport.PartsWaiter = (*pullCall)(nil)
 
 func (p *pullCall) Frame(dst []byte, c *transport.Conn, request uint32) ([]byte, transport.Waiter, bool) {
-	out, _, more := p.Call.Frame(dst, c, request)
-	return out, p, more
+	select {
+	case <-p.stop:
+	case <-p.ended:
+	default:
+		p.request = request
+		out, _, more := p.Call.Frame(dst, c, request)
+		return out, p, more
+	}
+	p.Answer(c, 0, nil, errPullUnwanted)
+	return dst, nil, false
 }
+
+// endWaitNote asks the node to answer a pull at once, so that it leases nothing for a caller who has gone.
+type endWaitNote struct{ p *pullCall }
+
+func (n endWaitNote) Frame(dst []byte, _ *transport.Conn, _ uint32) ([]byte, transport.Waiter, bool) {
+	if n.p.request == 0 {
+		return dst, nil, false
+	}
+	return wire.AppendFrame(dst, n.p.request, &wire.Unsubscribe{}), nil, false
+}
+
+func (endWaitNote) Dropped(*transport.Conn, error) {}
 
 func (p *pullCall) IsPart(t wire.Type) bool { return p.inParts && t == wire.TypeDeliverMany }
 

@@ -16,6 +16,7 @@ type receiveOptions struct {
 	wait  time.Duration
 	lease time.Duration
 	why   *Empty
+	stop  <-chan struct{} // see StopWaiting
 
 	perKey int // 0 unless PerKey was given
 
@@ -39,6 +40,22 @@ func Max(n int) ReceiveOption { return receiveFunc(func(o *receiveOptions) { o.m
 // MaxBytes sets the maximum total size of the sealed messages that Receive returns. The default is 8 MiB. A single
 // larger message is still returned. The node's own limit also applies; see [Max].
 func MaxBytes(n int) ReceiveOption { return receiveFunc(func(o *receiveOptions) { o.bytes = n }) }
+
+// StopWaiting ends the [Wait] when stop is closed. Unlike after the end of its context, Receive then returns only when
+// the node has answered, and with the messages that were already leased. Nodes up to version 0.5.0 answer only when a
+// message arrives or the wait is over. The option cannot be used with a wildcard pattern.
+func StopWaiting(stop <-chan struct{}) ReceiveOption {
+	return receiveFunc(func(o *receiveOptions) { o.stop = stop })
+}
+
+func (o *receiveOptions) isStopped() bool {
+	select {
+	case <-o.stop:
+		return true
+	default:
+		return false
+	}
+}
 
 // Wait enables long polling: Receive waits up to d for the first message. By default, Receive does not wait.
 func Wait(d time.Duration) ReceiveOption {

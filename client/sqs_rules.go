@@ -21,7 +21,7 @@ func SQSRules() ReceiveOption { return receiveFunc(func(o *receiveOptions) { o.s
 
 // AttemptID names a call of Receive, and implies [SQSRules]. For five minutes, a call with the same id from any process
 // of the identity returns the messages that are still leased, with the same handles, and restarts their lease. Messages
-// that arrive after the call has ended stay leased for such a repetition. An empty id names nothing.
+// that a call has leased but not returned stay leased for such a repetition. An empty id names nothing.
 func AttemptID(id string) ReceiveOption {
 	return receiveFunc(func(o *receiveOptions) { o.sqs, o.attemptID = true, id })
 }

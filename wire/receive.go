@@ -117,7 +117,7 @@ func (m *Credit) Decode(payload []byte) error {
 }
 
 // Unsubscribe ends the subscription that has the same request id. The reply is a [SubscriptionEnd]. Existing leases
-// remain valid.
+// remain valid. With the request id of a [Pull], it ends that pull's wait, except at nodes up to version 0.5.0.
 type Unsubscribe struct {
 	Options Options
 }

@@ -109,12 +109,15 @@ func (c *conn) handleCredit(request uint32, payload []byte) error {
 }
 
 // handleUnsubscribe ends the subscription or wildcard subscription with the request id, if that still exists.
+// For a pull, it ends the wait.
 func (c *conn) handleUnsubscribe(request uint32, payload []byte) error {
 	var m wire.Unsubscribe
 	if err := m.Decode(payload); err != nil {
 		return err
 	}
-	if r := c.findReceiver(request); r != nil && !r.pull {
+	if r := c.findReceiver(request); r != nil && r.pull {
+		r.handleWaitTimeout()
+	} else if r != nil {
 		r.end(&wire.SubscriptionEnd{Code: wire.CodeOK})
 	} else if p := c.findPatternReceiver(request); p != nil {
 		p.end(&wire.SubscriptionEnd{Code: wire.CodeOK})

@@ -32,7 +32,7 @@ type Poll struct {
 }
 
 func (p *Poll) options(wait time.Duration, bytes int, why *client.Empty) []client.ReceiveOption {
-	opts := append(make([]client.ReceiveOption, 0, 8), client.Max(p.Max), client.MaxBytes(bytes),
+	opts := append(make([]client.ReceiveOption, 0, 10), client.Max(p.Max), client.MaxBytes(bytes),
 		client.Wait(wait), client.Lease(p.Lease), client.WhyEmpty(why))
 	if p.PerKey > 1 {
 		opts = append(opts, client.PerKey(p.PerKey))
@@ -132,14 +132,14 @@ func (b *Backend) pull(ctx context.Context, d *Delivery, mailbox string, p *Poll
 		defer leave()
 		return b.ask(ctx, d, mailbox, p, until, reserved)
 	}
-	// A node cannot be told that a long poll is no longer wanted. If the caller goes, the poll therefore keeps its turn
-	// until the node has answered. Otherwise impatient callers could use up the requests of the connection.
+	// If the caller goes, the poll keeps its turn until the node has answered, which a node up to version 0.5.0 does
+	// only at the end of the wait. Otherwise impatient callers could use up the requests of the connection.
 	deadline, _ := ctx.Deadline()
 	answered, gone := make(chan error), make(chan struct{})
 	own := &Delivery{b: b}
 	go func() {
 		asking, cancel := context.WithDeadline(b.serving, deadline)
-		err := b.ask(asking, own, mailbox, p, until, reserved)
+		err := b.ask(asking, own, mailbox, p, until, reserved, client.StopWaiting(ctx.Done()))
 		cancel()
 		leave()
 		select {
@@ -164,10 +164,11 @@ func (b *Backend) pull(ctx context.Context, d *Delivery, mailbox string, p *Poll
 
 // ask fills d with what the client receives.
 func (b *Backend) ask(ctx context.Context, d *Delivery, mailbox string, p *Poll, until time.Time, reserved int64,
+	more ...client.ReceiveOption,
 ) (err error) {
 	opts := p.options(max(time.Until(until), 0), b.allowance(mailbox, reserved, b.pulls.Add(1)), &d.Empty)
 	defer b.pulls.Add(-1)
-	if d.Messages, err = d.b.conn.Receive(ctx, mailbox, opts...); err != nil {
+	if d.Messages, err = d.b.conn.Receive(ctx, mailbox, append(opts, more...)...); err != nil {
 		return err
 	}
 	var size int64

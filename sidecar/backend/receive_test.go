@@ -20,49 +20,53 @@ import (
 func TestReceiving(t *testing.T) {
 	b := newBench(t, clienttest.Options{})
 
-	b.run("gone", func(b bench, box string) {
-		ctx, leave := context.WithCancel(b.Context())
-		ended := make(chan error)
-		go func() {
-			_, err := b.Receive(ctx, box, Poll{Wait: harness.Patience, Lease: time.Hour})
-			ended <- err
-		}()
-		harness.Eventually(b.T, "the poll waits at the node", func() bool {
-			c, err := b.Client().ExplainMailbox(b.Context(), box)
-			return err == nil && c.Receivers == 1
+	// The node must forget such polls, or they would lease messages, and pile up until they block the connection.
+	for name, poll := range map[string]Poll{"gone": {}, "gone-named": {SQSRules: true, AttemptID: "x"}} {
+		poll.Wait, poll.Lease = time.Hour, time.Hour
+		b.run(name, func(b bench, box string) {
+			ctx, leave := context.WithCancel(b.Context())
+			var polls sync.WaitGroup
+			for range mailboxTurns {
+				polls.Go(func() {
+					if _, err := b.Receive(ctx, box, poll); err == nil {
+						b.Error("the poll of a caller who has gone has succeeded")
+					}
+				})
+			}
+			b.awaitPollsAtNode(box, mailboxTurns)
+			leave()
+			polls.Wait()
+			b.awaitPollsAtNode(box, 0)
+			b.post(box, "late")
+			if _, err := b.Receive(ctx, box, poll); err == nil {
+				b.Error("a caller who had gone before has received")
+			}
+			b.take(box, "late", 1)
 		})
-		if leave(); <-ended == nil {
-			b.Error("the poll of a caller who has gone has succeeded")
-		}
+	}
+
+	b.run("gone-pattern.a", func(b bench, box string) {
+		ctx, leave := context.WithCancel(b.Context())
+		var poll sync.WaitGroup
+		poll.Go(func() { b.Receive(ctx, "shop.gone-pattern.*", Poll{Wait: time.Hour, Lease: time.Hour}) })
+		harness.Eventually(b.T, "the poll waits", func() bool { return b.waiting("shop.gone-pattern.*") == 1 })
+		leave()
+		poll.Wait()
 		b.post(box, "late")
 		b.take(box, "late", 1)
 	})
 
-	// A node keeps the pull of a caller who has gone. Such pulls must not pile up until they block the connection.
-	b.run("impatient", func(b bench, box string) {
-		b = b.as("shop") // some of the pulls may outlast the test
-		atNode := func() int {
-			c, err := b.Client().ExplainMailbox(b.Context(), box)
-			b.ok(err)
-			return int(c.Receivers)
-		}
-		ctx, leave := context.WithCancel(b.Context())
-		var polls sync.WaitGroup
-		for range mailboxTurns {
-			polls.Go(func() { b.Receive(ctx, box, Poll{Wait: harness.Patience, Lease: time.Hour}) })
-		}
-		harness.Eventually(b.T, "the polls wait at the node", func() bool { return atNode() == mailboxTurns })
-		leave()
-		polls.Wait()
-		polls.Go(func() { b.take(box, "late", 1) })
-		harness.Eventually(b.T, "the next poll waits", func() bool {
-			return b.waiting(box) > mailboxTurns || atNode() > mailboxTurns
-		})
-		if n := atNode(); n > mailboxTurns {
-			b.Errorf("%d polls wait at the node", n)
-		}
+	// A sidecar that stops keeps its connection for the grace period.
+	b.run("draining", func(b bench, box string) {
+		stopping := b.as("shop")
+		var poll sync.WaitGroup
+		poll.Go(func() { stopping.Receive(b.Context(), box, Poll{Wait: time.Hour, SQSRules: true, AttemptID: "x"}) })
+		b.awaitPollsAtNode(box, 1)
+		stopping.Drain()
+		poll.Wait()
+		b.awaitPollsAtNode(box, 0)
 		b.post(box, "late")
-		polls.Wait()
+		b.take(box, "late", 1)
 	})
 
 	b.run("unwritten", func(b bench, box string) {
@@ -161,6 +165,14 @@ func TestReceiving(t *testing.T) {
 		_, err := b.Client().EnsureMailboxes(b.Context(), specs...)
 		b.ok(err)
 		b.pollAtOnce(polls, boxes, boxes...)
+	})
+}
+
+func (b bench) awaitPollsAtNode(box string, n int) {
+	b.Helper()
+	harness.Eventually(b.T, fmt.Sprint(n, " polls wait at the node"), func() bool {
+		c, err := b.Client().ExplainMailbox(b.Context(), box)
+		return err == nil && int(c.Receivers) == n
 	})
 }
 

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/clienttest"
 	"github.com/sealmq/sealmq/sidecar"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -189,6 +190,54 @@ func TestMessagesOfACallerThatHasGoneAreReleased(t *testing.T) {
 		w.send(url, "1")
 		w.Handler().ServeHTTP(brokenWriter{httptest.NewRecorder()}, w.request(t.Context(), "ReceiveMessage", body))
 		w.carries(w.expect("1", url, "WaitTimeSeconds", 1)[0], "ApproximateReceiveCount", "1")
+	})
+}
+
+// abandonPoll begins a long poll with an attempt ID, and disconnects after a second.
+func (s *endpoint) abandonPoll(url, attempt string) {
+	s.t.Helper()
+	body, _ := json.Marshal(with(url, "WaitTimeSeconds", 20, "ReceiveRequestAttemptId", attempt))
+	ctx, cancel := context.WithTimeout(s.t.Context(), time.Second)
+	defer cancel()
+	if _, err := s.HTTP.Do(s.request(ctx, "ReceiveMessage", body)); err == nil {
+		s.t.Fatal("the long poll did not wait")
+	}
+}
+
+func TestAnAbandonedAttemptLeasesNothing(t *testing.T) {
+	atBothLevels(t, func(t *testing.T, w *world) {
+		dead := w.create("dead.fifo", "FifoQueue", "true")
+		url := w.create("jobs.fifo", "FifoQueue", "true", "RedrivePolicy", redriveTo("dead.fifo", "1"))
+		w.abandonPoll(url, "x")
+		time.Sleep(2 * time.Second)
+		w.send(url, "1", grouped("g", "1")...)
+		w.carries(w.expect("1", url, "ReceiveRequestAttemptId", "y")[0], "ApproximateReceiveCount", "1")
+		w.expect("", dead)
+	})
+}
+
+func TestAnAbandonedAttemptLeasesNothingAfterAFailover(t *testing.T) {
+	inWorldWith(t, clienttest.Options{Nodes: 3}, func(t *testing.T, w *world) {
+		url := w.create("jobs.fifo", "FifoQueue", "true")
+		end := w.cluster.Inject(clienttest.Fault{On: clienttest.Receive, Code: client.CodeOverloaded})
+		w.abandonPoll(url, "retrying")
+		end()
+		w.abandonPoll(url, "waiting")
+		w.cluster.Failover()
+		w.send(url, "1", grouped("g", "1")...)
+		time.Sleep(3 * time.Second)
+		w.carries(w.expect("1", url)[0], "ApproximateReceiveCount", "1")
+	})
+}
+
+func TestAnAttemptThatWasNotAnsweredStaysLeased(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		url, other := w.create("jobs.fifo", "FifoQueue", "true"), w.sidecar("shop")
+		w.send(url, "1", grouped("g", "1")...)
+		body, _ := json.Marshal(with(url, "WaitTimeSeconds", 20, "ReceiveRequestAttemptId", "x"))
+		w.Handler().ServeHTTP(brokenWriter{httptest.NewRecorder()}, w.request(t.Context(), "ReceiveMessage", body))
+		other.expect("", url, "WaitTimeSeconds", 1)
+		other.carries(other.expect("1", url, "ReceiveRequestAttemptId", "x")[0], "ApproximateReceiveCount", "1")
 	})
 }
 
