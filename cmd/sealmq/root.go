@@ -97,7 +97,7 @@ func newRoot(a *cli.App) *cobra.Command {
 		completion.Short = "Generate a shell completion script"
 		completion.Args, completion.RunE = cli.OnlyCommands, root.RunE
 	}
-	root.AddCommand(newMan(), message.NewWorkGuardCommand(a))
+	root.AddCommand(newMan(), message.NewWorkGuardCommand(a), sidecar.NewExecCommand())
 	addVersionFlag(a, root)
 	refuseUnknownHelp(root)
 	root.SetFlagErrorFunc(cli.SuggestFlag)

@@ -14,6 +14,9 @@ import (
 // GuardCommand is the hidden command that calls [RunGuard].
 const GuardCommand = "work-guard"
 
+// ExecCommand is the hidden command that calls [ExecWithSockets].
+const ExecCommand = "sidecar-exec"
+
 // A Set starts programs, and knows whose exits are yet to be collected.
 type Set struct {
 	guard       *guard

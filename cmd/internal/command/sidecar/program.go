@@ -9,6 +9,7 @@ import (
 	"os/signal"
 	"time"
 
+	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/sealmq/sealmq/cmd/internal/program"
@@ -23,6 +24,10 @@ func (s *command) runProgram(ctx context.Context, flags *pflag.FlagSet, args []s
 		return program.CannotStart(args[0], err)
 	}
 	if err := checkEndpointIsUsed(); err != nil {
+		return err
+	}
+	sockets, err := program.TakeSockets()
+	if err != nil {
 		return err
 	}
 	private := s.configureForProgram(flags)
@@ -45,10 +50,15 @@ func (s *command) runProgram(ctx context.Context, flags *pflag.FlagSet, args []s
 	defer programs.Close()
 	signals := catchSignals()
 	defer signal.Stop(signals)
-	run, err := programs.Start(&exec.Cmd{
+	cmd := &exec.Cmd{
 		Path: path, Args: args, Env: programEnvironment(os.Environ(), running.URL(), private),
 		Stdin: s.Stdin, Stdout: s.Out.Stdout, Stderr: s.Out.Stderr,
-	})
+	}
+	if err := sockets.GiveTo(cmd); err != nil {
+		return program.CannotStart(args[0], err)
+	}
+	run, err := programs.Start(cmd)
+	sockets.Close()
 	if err != nil {
 		return program.CannotStart(args[0], err)
 	}
@@ -56,6 +66,15 @@ func (s *command) runProgram(ctx context.Context, flags *pflag.FlagSet, args []s
 	err = followProgram(ctx, run, running, signals)
 	s.finishProgram(ctx, run, running)
 	return err
+}
+
+// NewExecCommand returns the command "sealmq sidecar-exec".
+func NewExecCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: program.ExecCommand + " PATH NAME [ARG...]", Short: "Run a sidecar's program with activated sockets",
+		Hidden: true, DisableFlagParsing: true, Args: cobra.MinimumNArgs(2),
+		RunE: func(_ *cobra.Command, args []string) error { return program.ExecWithSockets(args[0], args[1:]) },
+	}
 }
 
 // configureForProgram applies the defaults of a sidecar that runs a program, and adds the program's tokens.

@@ -1,0 +1,5 @@
+package program
+
+import "golang.org/x/sys/unix"
+
+const getTerminalModes = unix.TCGETS
