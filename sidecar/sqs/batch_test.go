@@ -15,7 +15,8 @@ func TestABatchThatMayPassLaterFailsAsAWhole(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		s := w.sidecar("shop", withShortTimeout)
 		url, fifo := s.create("jobs"), s.create("jobs.fifo", "FifoQueue", "true", "ContentBasedDeduplication", "true")
-		a, b := entry("a", "MessageBody", "1", "MessageGroupId", "g"), entry("b", "MessageBody", "2", "MessageGroupId", "g")
+		a := entry("a", "MessageBody", "1", "MessageGroupId", "g")
+		b := entry("b", "MessageBody", "2", "MessageGroupId", "g")
 		for code, class := range map[client.Code]string{
 			client.CodeRateLimited: "RequestThrottled", client.CodeOverloaded: "ServiceUnavailable",
 		} {

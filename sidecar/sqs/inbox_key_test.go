@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/sidecar"
@@ -58,6 +59,22 @@ func TestAForwardedMessageHasItsOwnInboxKey(t *testing.T) {
 		producer.send(url, "1", "MessageAttributes", valueMap{inboxKey: first[inboxKey]})
 		if m := w.take("jobs"); len(m.Headers) != 0 {
 			t.Errorf("the message has the headers %v", m.Headers)
+		}
+	})
+}
+
+// An inbox would otherwise skip new work that has the body of earlier work.
+func TestAReusedDeduplicationIDGivesANewInboxKey(t *testing.T) {
+	atBothLevels(t, func(t *testing.T, w *world) {
+		s, keys := w.sidecar("shop", withInboxKeys), map[string]bool{}
+		url := s.create("jobs.fifo", "FifoQueue", "true")
+		for range 2 {
+			s.send(url, "1", grouped("g", "same")...)
+			keys[s.drain("1", url)[0].MessageAttributes[inboxKey].StringValue] = true
+			time.Sleep(6 * time.Minute)
+		}
+		if len(keys) != 2 {
+			t.Errorf("the keys are %v", keys)
 		}
 	})
 }

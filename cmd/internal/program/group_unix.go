@@ -83,20 +83,23 @@ func (p *processGroup) Kill()      { syscall.Kill(-p.id, syscall.SIGKILL) }
 // IsEmpty reports whether all processes of the group have ended.
 func (p *processGroup) IsEmpty() bool { return syscall.Kill(-p.id, 0) != nil }
 
-// Signals are those that [Run.PassSignal] passes on.
-var Signals = []os.Signal{
-	syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGUSR1, syscall.SIGUSR2,
-	syscall.SIGWINCH, syscall.SIGTSTP, syscall.SIGCONT, syscall.SIGTTIN, syscall.SIGTTOU,
+// ListSignals returns the signals that [Run.PassSignal] passes on.
+func ListSignals() []os.Signal {
+	signals := []os.Signal{
+		syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGUSR1, syscall.SIGUSR2,
+		syscall.SIGWINCH, syscall.SIGTSTP, syscall.SIGCONT, syscall.SIGTTIN,
+	}
+	// Under "stty tostop", a background process that caught SIGTTOU would try to write its log in an endless loop.
+	if modes, err := unix.IoctlGetTermios(unix.Stderr, getTerminalModes); err == nil && modes.Lflag&unix.TOSTOP != 0 {
+		return signals
+	}
+	return append(signals, syscall.SIGTTOU)
 }
 
 // PassSignal gives the program a signal that this process has got. The signals of a terminal go to the whole group, as
 // they would without this process. The others go to the program alone, which may want to stop its children in order.
 func (p *processGroup) PassSignal(got os.Signal) {
-	number := got.(syscall.Signal)
-	if number == syscall.SIGTTOU && isBarredFromTerminal() { // Otherwise each try to write the log raises another.
-		number = syscall.SIGTSTP
-	}
-	switch number {
+	switch number := got.(syscall.Signal); number {
 	case syscall.SIGTSTP: // The system discards this signal for a group that has no terminal.
 		syscall.Kill(-p.id, syscall.SIGSTOP)
 		syscall.Kill(os.Getpid(), syscall.SIGSTOP)
@@ -105,16 +108,6 @@ func (p *processGroup) PassSignal(got os.Signal) {
 	default:
 		syscall.Kill(p.id, number)
 	}
-}
-
-// isBarredFromTerminal reports whether this process is in the background of a terminal that has "stty tostop".
-func isBarredFromTerminal() bool {
-	modes, err := unix.IoctlGetTermios(unix.Stderr, getTerminalModes)
-	if err != nil || modes.Lflag&unix.TOSTOP == 0 {
-		return false
-	}
-	foreground, err := unix.IoctlGetInt(unix.Stderr, unix.TIOCGPGRP)
-	return err == nil && foreground != syscall.Getpgrp()
 }
 
 // ExitCode returns the exit code of a program, or 128 plus the signal that has ended it, as a shell does.

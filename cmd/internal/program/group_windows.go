@@ -84,8 +84,8 @@ func (p *processGroup) IsEmpty() bool {
 	return err != nil || accounting.active == 0
 }
 
-// Signals are those that [Run.PassSignal] passes on.
-var Signals = []os.Signal{syscall.SIGINT, syscall.SIGTERM}
+// ListSignals returns the signals that [Run.PassSignal] passes on.
+func ListSignals() []os.Signal { return []os.Signal{syscall.SIGINT, syscall.SIGTERM} }
 
 // PassSignal sends Ctrl-Break, which is the only signal that a process group of Windows can get.
 func (p *processGroup) PassSignal(os.Signal) { p.Terminate() }

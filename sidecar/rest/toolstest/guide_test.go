@@ -4,6 +4,7 @@ package toolstest
 import (
 	"encoding/json"
 	"fmt"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -63,6 +64,76 @@ func TestGuide(t *testing.T) {
 		failed := strings.Contains(output, `"hint"`) && !strings.Contains(shown, `"hint"`)
 		if failed || shown != "" && !matches(lastDocument(t, output), lastDocument(t, shown)) {
 			t.Errorf("%s\nprinted:\n%s\nThe guide shows:\n%s", commands, output, shown)
+		}
+	}
+}
+
+// TestVerdicts posts each result in the guide's table for a job, and checks what becomes of the message.
+func TestVerdicts(t *testing.T) {
+	guide, err := os.ReadFile(root + "docs/guides/http.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	want := map[string]string{
+		"done": "", "failed": "delayed 1", "not_now": "delayed 0", "never_again": "dead 1", "interrupted": "ready 0",
+	}
+	rows := regexp.MustCompile("(?m)^\\| `(\"verdict\": \"(\\w+)\".*?)` \\|").FindAllStringSubmatch(string(guide), -1)
+	if len(rows) != len(want) {
+		t.Fatalf("the guide shows %d verdicts", len(rows))
+	}
+	s, _ := start(t)
+	call := func(method, path, document string) []byte {
+		t.Helper()
+		answer, body := s.Do(method, "/v1/"+path, strings.NewReader(document), "Content-Type", "application/json")
+		if answer.StatusCode >= 300 {
+			t.Fatalf("%s: %s", path, body)
+		}
+		return body
+	}
+	for _, row := range rows {
+		result, verdict := row[1], row[2]
+		box := "mailboxes/" + verdict
+		call("PUT", box, `{"settings": {"backoff": "1h", "backoff-max": "1h"}}`)
+		call("POST", box+"/messages", "{}")
+		request, _ := http.NewRequestWithContext(t.Context(), "POST", s.URL+"/v1/"+box+"/work", nil)
+		request.Header.Set("Authorization", "Bearer "+s.Token)
+		stream, err := new(http.Transport).RoundTrip(request)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var line struct {
+			Kind, Worker string
+			Message      struct{ Handle string }
+		}
+		lines := json.NewDecoder(stream.Body)
+		readUntil := func(kind string) {
+			for line.Kind != kind {
+				if err := lines.Decode(&line); err != nil {
+					t.Fatal(err)
+				}
+			}
+		}
+		readUntil("Job")
+		call("POST", "workers/"+line.Worker+"/stop", "") // Otherwise an interrupted job would run again.
+		call("POST", "workers/"+line.Worker+"/results",
+			fmt.Sprintf(`{"results": [{"handle": %q, %s}]}`, line.Message.Handle, result))
+		readUntil("WorkerEnded")
+		stream.Body.Close()
+		var left struct {
+			Items []struct {
+				State    string
+				Failures int
+			}
+		}
+		if err := json.Unmarshal(call("GET", box+"/messages?state=ready,leased,delayed,dead", ""), &left); err != nil {
+			t.Fatal(err)
+		}
+		got := ""
+		for _, m := range left.Items {
+			got += fmt.Sprint(m.State, " ", m.Failures)
+		}
+		if got != want[verdict] {
+			t.Errorf("after %s, the message is %q", result, got)
 		}
 	}
 }

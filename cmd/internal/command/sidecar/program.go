@@ -97,8 +97,9 @@ func (s *command) configureForProgram(flags *pflag.FlagSet) privateTokens {
 // catchSignals returns the signals that are meant for the program. It leaves out those that are ignored, as under
 // nohup, so that the program ignores them too.
 func catchSignals() chan os.Signal {
-	signals := make(chan os.Signal, len(program.Signals))
-	for _, s := range program.Signals {
+	passed := program.ListSignals()
+	signals := make(chan os.Signal, len(passed))
+	for _, s := range passed {
 		if !signal.Ignored(s) {
 			signal.Notify(signals, s)
 		}
