@@ -218,6 +218,11 @@ interop: ## the sidecar with Amazon's SDKs, Celery, sqs-consumer and curl; needs
 	  -sealmq '$(CURDIR)/bin/sealmq' -python '$(PYTHON_ENV)'
 	$(if $(RUN),,@$(MAKE) --no-print-directory browser)
 
+test-java: build ## the Java tutorial, and the sidecar with Spring, the SDK for Java and JMS; needs JDK 17, Maven and PostgreSQL; RUN= for some
+	cd $(INTEROP)/java && mvn --batch-mode --quiet clean checkstyle:check compile dependency:build-classpath
+	cd $(INTEROP) && $(WORKSPACE) $(GO) test -count=1 -vet=off -parallel 4 -timeout $(TIMEOUT_MINUTES)m -v -run '^TestJVM.*$(RUN)' \
+	  -sealmq '$(CURDIR)/bin/sealmq' -java '$(CURDIR)/bin/java'
+
 browser: ## the tests of the pages in make interop; needs Node.js, Chromium and nginx; SCREENSHOTS= a directory for pictures
 	@$(MAKE) --no-print-directory -j3 build $(INTEROP)/node/node_modules/.package-lock.json $(BROWSER)/node_modules/.package-lock.json
 	cd $(BROWSER) && ../node/node_modules/.bin/biome ci --error-on-warnings . $$(find ../../../web -name '*.js')
@@ -360,5 +365,5 @@ fuzz: ## every fuzz target for ten seconds on one CPU; FUZZTIME= for another tim
 	  xargs -n 2 -P "$$(getconf _NPROCESSORS_ONLN)" sh -c \
 	  '$(GO) test -vet=off -run "^$$" -fuzz "^$$1$$" -fuzztime $(FUZZTIME) -parallel 1 "$$0" || { echo "$$1 has failed" >&2; exit 1; }'
 
-.PHONY: help ci release-check lint test-repo build packages test-packages vulns demo test test-race test-full test-tools test-outbox test-pipeline pipeline-tools test-js python-tools python-package test-python test-guides bench-python conformance lies lies-planted interop interop-python docs chart test-deploy browser check promises claims bench bench-peers bench-readme generate prove prove-sample sim sim-years sim-exact sim-planted stores soak fuzz
+.PHONY: help ci release-check lint test-repo build packages test-packages vulns demo test test-race test-full test-tools test-outbox test-pipeline pipeline-tools test-js python-tools python-package test-python test-guides bench-python conformance lies lies-planted interop interop-python test-java docs chart test-deploy browser check promises claims bench bench-peers bench-readme generate prove prove-sample sim sim-years sim-exact sim-planted stores soak fuzz
 .DEFAULT_GOAL := help

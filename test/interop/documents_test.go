@@ -16,13 +16,18 @@ const documentedAddress = "127.0.0.1:7480"
 // foreignAddress matches other ways in which a document might name a server that the tests have not started.
 var foreignAddress = regexp.MustCompile(`:(7480|8000)\b|localhost|amazonaws|https://`)
 
+func readDocument(t *testing.T, name string) string {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join(repository, name))
+	check(t, err)
+	return string(text)
+}
+
 // blocks returns the code blocks of a page that are in a language and contain a text.
 func blocks(t *testing.T, page, language, text string) (found []string) {
 	t.Helper()
-	markdown, err := os.ReadFile(filepath.Join(repository, page))
-	check(t, err)
 	fenced := regexp.MustCompile("(?ms)^```" + language + "\n(.*?)^```")
-	for _, m := range fenced.FindAllStringSubmatch(string(markdown), -1) {
+	for _, m := range fenced.FindAllStringSubmatch(readDocument(t, page), -1) {
 		if strings.Contains(m[1], text) {
 			found = append(found, m[1])
 		}

@@ -28,22 +28,11 @@ func isolate(dir string) (*trap, error) {
 	if err := os.MkdirAll(filepath.Join(home, "bin"), 0o700); err != nil {
 		return nil, err
 	}
-	// The environment has more programs than Python, which must not hide those of the system.
-	programs := map[string]string{
-		"sealmq": *binary, "python3": filepath.Join(*pythonDir, "bin", "python3"),
-		"celery": filepath.Join(*pythonDir, "bin", "celery"),
+	if err := linkPrograms(filepath.Join(home, "bin")); err != nil {
+		return nil, err
 	}
-	for name, target := range programs {
-		if err := os.Symlink(target, filepath.Join(home, "bin", name)); err != nil {
-			return nil, err
-		}
-	}
-	// The node on the PATH may be a version manager's script, which needs the real home.
-	node, err := exec.Command("node", "--print", "process.execPath").Output()
-	if err != nil {
-		return nil, fmt.Errorf("these tests need Node.js: %w", err)
-	}
-	if err := os.Symlink(strings.TrimSpace(string(node)), filepath.Join(home, "bin", "node")); err != nil {
+	// PostgreSQL refuses to run as root, so another user must reach the temporary directories.
+	if err := os.Chmod(dir, 0o711); err != nil {
 		return nil, err
 	}
 	t := &trap{}
@@ -75,6 +64,28 @@ func isolate(dir string) (*trap, error) {
 		}
 	}
 	return t, nil
+}
+
+// linkPrograms links the programs under test into a directory for the PATH.
+func linkPrograms(bin string) error {
+	programs := map[string]string{"sealmq": *binary}
+	if *pythonDir != "" {
+		// The environment has more programs than Python, which must not hide those of the system.
+		programs["python3"] = filepath.Join(*pythonDir, "bin", "python3")
+		programs["celery"] = filepath.Join(*pythonDir, "bin", "celery")
+		// The node on the PATH may be a version manager's script, which needs the real home.
+		node, err := exec.Command("node", "--print", "process.execPath").Output()
+		if err != nil {
+			return fmt.Errorf("these tests need Node.js: %w", err)
+		}
+		programs["node"] = strings.TrimSpace(string(node))
+	}
+	for name, target := range programs {
+		if err := os.Symlink(target, filepath.Join(bin, name)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 const pythonVersions = `

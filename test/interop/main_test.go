@@ -2,7 +2,8 @@
 // sqs-consumer, Celery, standardwebhooks, curl and Python's standard library. Run it with "make interop", which builds
 // the binary and installs the clients. It is a separate module, so that SealMQ does not depend on an AWS SDK.
 //
-// All tests share one cluster of three processes. Each test has its own identity and sidecar.
+// These tests share one cluster of three processes. Each has its own identity and sidecar. The tests of Java's
+// libraries need Maven and PostgreSQL instead of Python and Node.js, and run with "make test-java".
 package interop
 
 import (
@@ -21,6 +22,7 @@ import (
 var (
 	binary    = flag.String("sealmq", "", "absolute path of the sealmq binary")
 	pythonDir = flag.String("python", "", "absolute path of the environment that has python/packages.txt installed")
+	javaDir   = flag.String("java", "", "absolute path of what Maven has built from the folder java")
 )
 
 // patience limits every wait. Only a test that fails reaches it.
@@ -36,8 +38,8 @@ var (
 func TestMain(m *testing.M) {
 	flag.Parse()
 	log.SetFlags(0)
-	if *binary == "" || *pythonDir == "" {
-		log.Fatal("these tests need the flags -sealmq and -python: run them with make interop")
+	if *binary == "" || (*pythonDir == "") == (*javaDir == "") {
+		log.Fatal("these tests need the flag -sealmq, and -python or -java: run make interop or make test-java")
 	}
 	code, err := runTests(m)
 	if err != nil {
@@ -60,15 +62,17 @@ func runTests(m *testing.M) (code int, err error) {
 		return 0, err
 	}
 	defer trap.Close()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
-	defer cancel()
-	if err := printVersions(ctx); err != nil {
-		return 0, err
-	}
-	shared = &cluster{Program: harness.Program{Binary: *binary, Tree: filepath.Join(dir, "cluster")}}
-	defer shared.stop()
-	if err := shared.start(ctx); err != nil {
-		return 0, fmt.Errorf("cannot start the cluster: %w", err)
+	if *pythonDir != "" {
+		shared = &cluster{Program: harness.Program{Binary: *binary, Tree: filepath.Join(dir, "cluster")}}
+		defer shared.stop()
+		ctx, cancel := context.WithTimeout(context.Background(), patience)
+		defer cancel()
+		if err := printVersions(ctx); err != nil {
+			return 0, err
+		}
+		if err := shared.start(ctx); err != nil {
+			return 0, fmt.Errorf("cannot start the cluster: %w", err)
+		}
 	}
 	code = m.Run()
 	if n := trap.requests.Load(); n > 0 {
