@@ -89,7 +89,8 @@ func (r javaReader) connectDatabase(t *testing.T) (query func(sql string) string
 	pgtest.Query(t, address.String(), "CREATE ROLE demo LOGIN PASSWORD 'secret'")
 	pgtest.Query(t, address.String(), "CREATE DATABASE demo OWNER demo")
 	exports := strings.ReplaceAll(block(t, javaPage, "sh", "export "), "127.0.0.1:5432", address.Host)
-	r.env = append(r.env, strings.Fields(r.start(t, "sh", exports+"env | grep -e _DATABASE= -e _DATASOURCE_").wait(t))...)
+	exported := r.start(t, "sh", exports+"env | grep -e _DATABASE= -e _DATASOURCE_").wait(t)
+	r.env = append(r.env, strings.Fields(exported)...)
 	address.Path = "/demo"
 	return func(sql string) string { return pgtest.Query(t, address.String(), sql) }
 }

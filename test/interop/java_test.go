@@ -136,7 +136,7 @@ func TestJVMJobOutlastsItsVisibilityTimeout(t *testing.T) {
 		worker.await(t, "began "+body+" count=2")
 		j.awaitEmpty(t, queue)
 		worker.kill()
-		equal(t, "the number of deliveries of the extended job", strings.Count(worker.stdout.String(), "began extend"), 1)
+		equal(t, "the deliveries of the extended job", strings.Count(worker.stdout.String(), "began extend"), 1)
 	}
 }
 
