@@ -73,6 +73,7 @@ KUBERNETES_ENV = $(CACHE)/kubernetes-$(firstword $(shell cksum $(DEPLOY)/kuberne
 # The Python package is built and tested with the oldest Python that it supports. VENV has it installed.
 PACKAGE_ENV = $(CACHE)/python-$(firstword $(shell cksum client/python/packages.txt))
 VENV = $(CURDIR)/bin/venv
+NEWEST_PYTHON_ENV = $(CACHE)/newest-python-$(firstword $(shell cksum client/python/installtests/packages.txt))
 
 # The pipeline test has its own Node.js and Python, with the drivers for PostgreSQL.
 PIPELINE = test/pipeline
@@ -186,6 +187,11 @@ test-python: python-package ## the Python package as an installed wheel, and its
 test-guides: python-tools client/typescript/node_modules/.package-lock.json ## type-check the guides' tables of calls for Node.js and Python; needs Node.js and micromamba
 	$(TEST) -count=1 -run '^TestGuideCallsIn(NodeJS|Python)$$' ./test/repo \
 	  -tsc '$(CURDIR)/client/typescript/node_modules/.bin/tsc' -mypy '$(PACKAGE_ENV)/bin/mypy'
+
+test-pip: build python-tools ## pip install from the wheel and from Git, with the oldest and the newest dependencies; needs micromamba and PyPI; RUN= for some, such as oldest-wheel
+	@$(if $(findstring oldest,$(RUN)),,$(call conda,$(NEWEST_PYTHON_ENV),client/python/installtests/packages.txt))
+	cd client/python && NEWEST_PYTHON='$(NEWEST_PYTHON_ENV)/bin/python' '$(PACKAGE_ENV)/bin/python' -I -B -m pytest -q -rP \
+	  -p no:cacheprovider -o faulthandler_timeout=900 -o faulthandler_exit_on_timeout=true installtests $(if $(RUN),-k '$(RUN)')
 
 bench-python: python-package client/typescript/node_modules/.package-lock.json ## the Python package beside boto3 and the Node.js client, in about ten minutes
 	cd client/typescript && npx tsc
@@ -365,5 +371,5 @@ fuzz: ## every fuzz target for ten seconds on one CPU; FUZZTIME= for another tim
 	  xargs -n 2 -P "$$(getconf _NPROCESSORS_ONLN)" sh -c \
 	  '$(GO) test -vet=off -run "^$$" -fuzz "^$$1$$" -fuzztime $(FUZZTIME) -parallel 1 "$$0" || { echo "$$1 has failed" >&2; exit 1; }'
 
-.PHONY: help ci release-check lint test-repo build packages test-packages vulns demo test test-race test-full test-tools test-outbox test-pipeline pipeline-tools test-js python-tools python-package test-python test-guides bench-python conformance lies lies-planted interop interop-python test-java docs chart test-deploy browser check promises claims bench bench-peers bench-readme generate prove prove-sample sim sim-years sim-exact sim-planted stores soak fuzz
+.PHONY: help ci release-check lint test-repo build packages test-packages vulns demo test test-race test-full test-tools test-outbox test-pipeline pipeline-tools test-js python-tools python-package test-python test-guides test-pip bench-python conformance lies lies-planted interop interop-python test-java docs chart test-deploy browser check promises claims bench bench-peers bench-readme generate prove prove-sample sim sim-years sim-exact sim-planted stores soak fuzz
 .DEFAULT_GOAL := help
