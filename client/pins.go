@@ -29,6 +29,14 @@ func OpenPinsContext(ctx context.Context, path string) (*Pins, error) {
 	return p, p.store.Open(path)
 }
 
+// OpenPrivatePins is like [OpenPins] for a file that no other process uses meanwhile, such as one in a temporary
+// directory. The file is read once, and is then only a copy for the next process. If it is deleted or cannot be
+// written, the pins in memory still hold, and [Pins.Sync] writes it again.
+func OpenPrivatePins(path string) (*Pins, error) {
+	p := new(Pins)
+	return p, p.store.OpenPrivate(path)
+}
+
 // PinsIn opens pins that are kept in a [Storage] instead of in files. A new pin is visible to other processes within a
 // second. Anyone with write access to storage controls which keys these processes trust.
 //

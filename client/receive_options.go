@@ -126,6 +126,7 @@ type subscribeOptions struct {
 	batchWait   time.Duration
 	perKey      int           // 0 unless PerKey was given
 	timeLimit   time.Duration // 0 for none
+	pauses      <-chan bool   // nil unless PauseOn was given
 
 	graceful      bool // the handlers' context outlasts that of the call
 	grace, within *time.Duration

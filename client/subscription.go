@@ -55,9 +55,10 @@ type subscription struct {
 	begun     int  // messages that workers have taken from the queue and are not done with
 	isolating bool // one of them is a suspect, and workers take no others
 	closing   bool
-	drained   bool    // what is delivered from now on goes back at once
-	stream    *stream // nil while there is none
-	feed      *feed   // in place of stream, with a pattern
+	resumed   chan struct{} // nil unless it is paused; closed at the end of the pause
+	drained   bool          // what is delivered from now on goes back at once
+	stream    *stream       // nil while there is none
+	feed      *feed         // in place of stream, with a pattern
 }
 
 // run starts the workers and keeps the subscription connected until ctx ends or it fails. It then drains it.
@@ -85,6 +86,9 @@ func (s *subscription) run(ctx context.Context) error {
 	leases := make(chan struct{})
 	var keeping sync.WaitGroup
 	keeping.Go(func() { s.keepLeases(leases) })
+	if s.opts.pauses != nil {
+		keeping.Go(s.followPauses)
+	}
 	if err := s.keepSubscribed(s.running); err != nil {
 		s.terminate(err)
 	}

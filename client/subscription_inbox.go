@@ -425,10 +425,11 @@ func (s *subscription) isStuck() bool {
 
 // yieldIfStuck gives back all that waits for a handler, if that is still stuck, and reports whether it did. It ends the
 // stream first, because nothing else takes credit away from a node, which would deliver the same messages again. It
-// returns when they are back in the mailbox, so that the next stream gets none that come after them.
+// returns when they are back in the mailbox, so that the next stream gets none that come after them. A paused
+// subscription yields too, until it is resumed.
 func (s *subscription) yieldIfStuck(ctx context.Context) bool {
 	s.mu.Lock()
-	stuck := s.isStuck()
+	stuck := s.isStuck() || s.isPaused()
 	s.mu.Unlock()
 	if !stuck {
 		return false
@@ -437,8 +438,11 @@ func (s *subscription) yieldIfStuck(ctx context.Context) bool {
 	if ctx.Err() == nil {
 		returnsBefore(ctx, s.releaseQueue())
 	}
+	s.awaitResume(ctx)
 	s.mu.Lock()
-	s.window.size.messages = s.window.least
+	if s.window.fair {
+		s.window.size.messages = s.window.least
+	}
 	s.mu.Unlock()
 	return true
 }

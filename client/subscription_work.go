@@ -31,7 +31,7 @@ func (s *subscription) work() {
 func (s *subscription) awaitMessage() *incoming {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for (len(s.queue) == 0 || s.isolating) && !s.closing {
+	for (len(s.queue) == 0 || s.isolating || s.isPaused()) && !s.closing {
 		s.wake.Wait()
 	}
 	if s.closing || s.running.Err() != nil {

@@ -58,6 +58,9 @@ type Store struct {
 	stored  *storedPins  // in place of files
 	carried *carriedPins // in place of files; another store then does the work
 
+	private  bool // the files are only a copy; see OpenPrivate
+	copyLags bool // they lack a change; turn guards it
+
 	changes  atomic.Uint64 // rises whenever a sender may stand otherwise
 	looked   atomic.Int64  // when revision last looked at the files, unix nanoseconds
 	log      atomic.Pointer[slog.Logger]
@@ -165,6 +168,11 @@ func (p *Store) applyRule(rule func(*pinned) (pinChange, error)) error {
 			p.changes.Add(1)
 		}
 	})
+	if p.private {
+		apply()
+		p.copyChange(&w)
+		return refused
+	}
 	if p.path != "" && !p.readOnly {
 		err := p.withFileLock(func() error {
 			apply()
@@ -224,7 +232,7 @@ func (p *Store) RetryLocked(attempt func() error) error {
 	return store.RetryLocked(cmp.Or(p.hostStore().Context, context.Background()), attempt)
 }
 
-// Sync writes the appended pins to pins.toml.
+// Sync writes the appended pins to pins.toml. For private pins, it only repairs the copy.
 func (p *Store) Sync() error {
 	if p.carried != nil {
 		return p.carried.host.Sync()
@@ -236,6 +244,9 @@ func (p *Store) Sync() error {
 	if p.soon != nil {
 		p.soon.Stop()
 		p.soon = nil
+	}
+	if p.private {
+		return p.repairCopy()
 	}
 	if p.end == p.front || p.readOnly {
 		return nil
@@ -314,7 +325,7 @@ func (p *Store) refresh() error {
 	if p.stored != nil {
 		return p.stored.refresh()
 	}
-	if p.path == "" {
+	if p.path == "" || p.private {
 		return nil
 	}
 	toml, seen, knownOnly, err := p.statFiles()
