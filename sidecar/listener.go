@@ -41,7 +41,7 @@ func (s *Sidecar) listen() (net.Listener, error) {
 		if err != nil {
 			return nil, configError(err)
 		}
-		s.url = "unix:" + s.Socket
+		s.url, s.socket = "unix:"+s.Socket, listener
 		return listener, nil
 	}
 	certificate, err := s.loadCertificate()
@@ -112,7 +112,7 @@ func (s *Sidecar) serve(listener net.Listener, handler http.Handler, connections
 		server.ReadTimeout, server.WriteTimeout = s.progress(), s.progress()
 		server.SetKeepAlivesEnabled(false)
 	}
-	if s.Socket != "" { // A request that crosses the closing of an idle connection would have an unknown outcome.
+	if s.Socket != "" { // A request could cross the closing of its connection, so that happens only to make room.
 		server.IdleTimeout = 0
 	}
 	server.RegisterOnShutdown(limited.closeUnused)
@@ -134,52 +134,6 @@ func (l serverLog) Write(line []byte) (int, error) {
 		l.log.Warn("a connection failed", "error", text)
 	}
 	return len(line), nil
-}
-
-// limitedListener accepts a connection only while fewer than the maximum are open. The others wait in the kernel.
-type limitedListener struct {
-	net.Listener
-	places    chan struct{}
-	unused    sync.Map // the connections that have not begun a request
-	closed    chan struct{}
-	closeOnce sync.Once
-}
-
-func (l *limitedListener) Accept() (net.Conn, error) {
-	select {
-	case l.places <- struct{}{}:
-	case <-l.closed:
-		return nil, net.ErrClosed
-	}
-	conn, err := l.Listener.Accept()
-	if err != nil {
-		<-l.places
-	}
-	return conn, err
-}
-
-func (l *limitedListener) changed(conn net.Conn, state http.ConnState) {
-	switch state {
-	case http.StateNew:
-		l.unused.Store(conn, nil)
-	case http.StateActive:
-		l.unused.Delete(conn)
-	case http.StateClosed, http.StateHijacked:
-		l.unused.Delete(conn)
-		<-l.places
-	}
-}
-
-// closeUnused closes the connections that clients have opened in advance. Shutdown would wait for them.
-func (l *limitedListener) closeUnused() {
-	for conn := range l.unused.Range {
-		conn.(net.Conn).Close()
-	}
-}
-
-func (l *limitedListener) Close() error {
-	l.closeOnce.Do(func() { close(l.closed) })
-	return l.Listener.Close()
 }
 
 // certificate is the sidecar's TLS certificate. It follows its files, so that a renewal needs no restart.

@@ -85,6 +85,7 @@ type Config struct {
 type Sidecar struct {
 	parts
 	url, probeURL string
+	socket        *socketListener // nil without Config.Socket
 	handler       http.Handler
 	queues        *sqs.API
 	servers       []*http.Server
@@ -171,6 +172,9 @@ func (s *Sidecar) startPushing(pusher *push.Pusher) {
 
 // URL returns the URL of both APIs.
 func (s *Sidecar) URL() string { return s.url }
+
+// RepairSocket creates [Config.Socket] again if it was deleted. Open connections are not affected.
+func (s *Sidecar) RepairSocket() error { return s.socket.repair() }
 
 // ProbeURL returns the URL of [Config.ProbeListen], or "" if that is not set.
 func (s *Sidecar) ProbeURL() string { return s.probeURL }

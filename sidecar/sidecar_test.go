@@ -372,8 +372,7 @@ func TestConnectionsAreLimited(t *testing.T) {
 	b.ok(err)
 	b.Serve(listener, b.Handler(), 1)
 	b.URL = "http://" + listener.Addr().String()
-	first, second := b.begin("GET", "/livez", "\r\n"), b.begin("GET", "/livez", "\r\n")
-	b.status(first)
+	first, second := b.begin("GET", "/livez", ""), b.begin("GET", "/livez", "\r\n")
 	second.SetReadDeadline(time.Now().Add(50 * time.Millisecond))
 	if _, err := second.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Fatalf("a connection beyond the limit is served: %v", err)
@@ -381,4 +380,9 @@ func TestConnectionsAreLimited(t *testing.T) {
 	second.SetReadDeadline(time.Now().Add(patience))
 	first.Close()
 	b.status(second)
+
+	b.status(b.begin("GET", "/livez", "\r\n")) // The second connection is idle, and gives way.
+	if _, err := io.ReadAll(second); err != nil {
+		t.Errorf("the idle connection was not closed: %v", err)
+	}
 }

@@ -3,6 +3,7 @@ package sidecar
 import (
 	"fmt"
 	"net"
+	"os"
 	"sync"
 	"time"
 
@@ -19,27 +20,75 @@ const (
 // A socketListener accepts connections on a Unix socket, and closes each when the process that has opened it exits. A
 // fork of that process may still hold the connection, and would keep the leases of a dead worker alive.
 type socketListener struct {
-	*net.UnixListener
+	address *net.UnixAddr
 
-	mu     sync.Mutex
-	byPeer map[int]map[*socketConn]bool // a goroutine watches each process ID in this map
+	mu       sync.Mutex
+	listener *net.UnixListener
+	file     os.FileInfo // the listener's socket, whose path may since name another file
+	isClosed bool
+	byPeer   map[int]map[*socketConn]bool // a goroutine watches each process ID in this map
 }
 
 // listenOnSocket opens a Unix socket. Its directory must keep other users out.
-func listenOnSocket(path string) (net.Listener, error) {
+func listenOnSocket(path string) (*socketListener, error) {
 	if len(path) > maxSocketPath {
 		return nil, fmt.Errorf("the path of the socket has %d bytes, but may have only %d: choose a shorter directory",
 			len(path), maxSocketPath)
 	}
-	listener, err := net.ListenUnix("unix", &net.UnixAddr{Name: path, Net: "unix"})
-	if err != nil {
-		return nil, err
+	l := &socketListener{address: &net.UnixAddr{Name: path, Net: "unix"}, byPeer: map[int]map[*socketConn]bool{}}
+	return l, l.repair()
+}
+
+// repair creates the socket, unless it is in place.
+func (l *socketListener) repair() error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.isClosed || l.isInPlace() {
+		return nil
 	}
-	return &socketListener{UnixListener: listener, byPeer: map[int]map[*socketConn]bool{}}, nil
+	listener, err := net.ListenUnix("unix", l.address)
+	if err != nil {
+		return err
+	}
+	listener.SetUnlinkOnClose(false)
+	if l.listener != nil {
+		l.listener.Close()
+	}
+	l.listener = listener
+	l.file, err = os.Lstat(l.address.Name)
+	return err
+}
+
+func (l *socketListener) isInPlace() bool {
+	found, err := os.Lstat(l.address.Name)
+	return err == nil && os.SameFile(found, l.file)
+}
+
+func (l *socketListener) Addr() net.Addr { return l.address }
+
+// Close removes the socket, unless another sidecar has put its own there.
+func (l *socketListener) Close() error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !l.isClosed && l.isInPlace() {
+		_ = os.Remove(l.address.Name) // The next sidecar removes a socket that is left.
+	}
+	l.isClosed = true
+	return l.listener.Close()
+}
+
+func (l *socketListener) currentListener() *net.UnixListener {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.listener
 }
 
 func (l *socketListener) Accept() (net.Conn, error) {
-	accepted, err := l.AcceptUnix()
+	listener := l.currentListener()
+	accepted, err := listener.AcceptUnix()
+	if err != nil && listener != l.currentListener() {
+		return l.Accept()
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -1,10 +1,8 @@
 package backend
 
 import (
-	"cmp"
 	"context"
 	"io"
-	"time"
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/envelope"
@@ -13,8 +11,7 @@ import (
 // Call describes a request that waits for its reply.
 type Call struct {
 	Body    io.Reader
-	Length  int64         // of Body, or -1 if that is unknown
-	Timeout time.Duration // for the send and the reply together; 0 for [Config.Timeout]
+	Length  int64 // of Body, or -1 if that is unknown
 	Options []client.SendOption
 }
 
@@ -25,7 +22,7 @@ func (b *Backend) Call(ctx context.Context, mailbox string, c Call) (reply *clie
 	if err != nil {
 		return nil, nothing, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, b.callTimeout(c.Timeout))
+	ctx, cancel := b.Request(ctx)
 	defer cancel()
 	reply, err = b.conn.Request(ctx, mailbox, body, failFast(c.Options)...)
 	releaseBody()
@@ -38,13 +35,4 @@ func (b *Backend) Call(ctx context.Context, mailbox string, c Call) (reply *clie
 	// The reply is already acknowledged, so it is handed out even if no memory becomes free in time.
 	release, _ = b.Reserve(ctx, int64(len(reply.Body)))
 	return reply, release, nil
-}
-
-// callTimeout returns the limit for a call. An outage shortens it like that of a send.
-func (b *Backend) callTimeout(asked time.Duration) time.Duration {
-	asked = cmp.Or(asked, b.cfg.Timeout)
-	if limit := b.Timeout(); limit < b.cfg.Timeout {
-		return min(asked, limit)
-	}
-	return asked
 }

@@ -82,7 +82,7 @@ func (b *Backend) Upload(ctx context.Context, mailbox string, r io.Reader, lengt
 		return client.Uploaded{}, err
 	}
 	defer release()
-	opts = append(failFast(opts), client.PieceTimeout(b.Timeout()))
+	opts = append(failFast(opts), client.PieceTimeout(b.requestTimeout(ctx)))
 	body := &uploadReader{Reader: r, length: int(max(length, 0))}
 	uploaded, err := b.conn.SendReader(ctx, mailbox, body, opts...)
 	if err != nil && body.failure != nil {
@@ -133,7 +133,8 @@ func (b *Backend) SendBatch(ctx context.Context, mailbox string, messages []Outg
 	}
 	// The sender keeps the bodies even if the caller has gone, so their memory must stay reserved. Every message has a
 	// result by the deadline of ctx, which is before this one.
-	ended, stop := context.WithTimeout(context.Background(), 2*b.cfg.Timeout)
+	deadline, _ := ctx.Deadline()
+	ended, stop := context.WithDeadline(context.Background(), deadline.Add(b.cfg.Timeout))
 	defer stop()
 	_ = sender.Flush(ended) // each message reports its own error
 	results := make([]Result, len(messages))

@@ -36,7 +36,29 @@ func (cfg *Config) timeoutFor(h client.Health) time.Duration {
 
 // Request returns the context for one call of [Backend.Client].
 func (b *Backend) Request(ctx context.Context) (context.Context, context.CancelFunc) {
-	return context.WithTimeout(ctx, b.Timeout())
+	return context.WithTimeout(ctx, b.requestTimeout(ctx))
+}
+
+type ownTimeoutKey struct{}
+
+// WithTimeout returns a context whose requests have their own timeout in place of [Config.Timeout], unless it is 0.
+func WithTimeout(ctx context.Context, timeout time.Duration) context.Context {
+	if timeout == 0 {
+		return ctx
+	}
+	return context.WithValue(ctx, ownTimeoutKey{}, timeout)
+}
+
+// requestTimeout is like [Backend.Timeout] for a request that may have its own timeout. An outage shortens that too.
+func (b *Backend) requestTimeout(ctx context.Context) time.Duration {
+	own, hasOwn := ctx.Value(ownTimeoutKey{}).(time.Duration)
+	switch limit := b.Timeout(); {
+	case !hasOwn:
+		return limit
+	case limit < b.cfg.Timeout:
+		return min(own, limit)
+	}
+	return own
 }
 
 // limitSettling returns the context for a call that settles or extends a lease. An outage does not shorten it, because

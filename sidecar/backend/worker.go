@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 
 	"github.com/sealmq/sealmq/client"
 )
@@ -20,15 +21,19 @@ type Worker struct {
 	ID string
 
 	b       *Backend
-	notices chan Notice
+	offers  chan Notice // has no buffer, so that a job which is not written to the stream can be taken back
+	cancels chan Notice
+	alive   chan struct{}      // holds one sign of life
+	beats   atomic.Bool        // the application sends heartbeats
 	stop    context.CancelFunc // starts no more jobs
 	gone    <-chan struct{}    // closed when the application no longer listens
 	ended   chan struct{}      // closed when err is set
 	err     error
 	stuck   bool // a job has ignored its time limit
 
-	mu   sync.Mutex
-	jobs map[string]chan error // by handle; each channel takes the job's result
+	mu     sync.Mutex
+	jobs   map[string]chan error // by handle; each channel takes the job's result
+	silent chan struct{}         // see awaitSilence
 }
 
 // A Notice tells the application to start a job. If it has no message, it says that the job should give up, because it
@@ -53,7 +58,8 @@ func (b *Backend) StartWorker(ctx context.Context, mailbox string, concurrency i
 		return nil, errDraining()
 	}
 	w := &Worker{
-		ID: rand.Text(), b: b, notices: make(chan Notice, 2*concurrency), gone: ctx.Done(),
+		ID: rand.Text(), b: b, offers: make(chan Notice), cancels: make(chan Notice, 2*concurrency),
+		alive: make(chan struct{}, 1), silent: make(chan struct{}), gone: ctx.Done(),
 		ended: make(chan struct{}), jobs: map[string]chan error{},
 	}
 	taking, stop := context.WithCancel(ctx)
@@ -62,7 +68,9 @@ func (b *Backend) StartWorker(ctx context.Context, mailbox string, concurrency i
 		stop()
 		return nil, err
 	}
-	go w.run(taking, mailbox, append(opts, client.Concurrency(concurrency), client.Large()))
+	pauses := make(chan bool)
+	go w.watchSilence(taking, pauses)
+	go w.run(taking, mailbox, append(opts, client.Concurrency(concurrency), client.Large(), client.PauseOn(pauses)))
 	return w, nil
 }
 
@@ -87,15 +95,17 @@ func (w *Worker) passJob(ctx context.Context, m *client.Message) error {
 	handle = w.b.PresentHandle(handle)
 	result := w.addJob(handle, m)
 	defer w.removeJob(handle)
+	if !w.offerJob(Notice{Handle: handle, Message: m}) {
+		return client.NackWith(nil, client.Release())
+	}
 	w.b.metrics.received.Inc()
-	w.notify(Notice{Handle: handle, Message: m})
 	for cancelled := ctx.Done(); ; {
 		select {
 		case err := <-result:
 			return w.noteResult(ctx, err)
 		case <-cancelled:
 			cancelled = nil
-			w.notify(Notice{Handle: handle, Overdue: errors.Is(ctx.Err(), context.DeadlineExceeded)})
+			w.cancelJob(Notice{Handle: handle, Overdue: errors.Is(ctx.Err(), context.DeadlineExceeded)})
 		case <-w.gone:
 			if len(result) == 0 {
 				return w.b.workers.judgeLostJob()
@@ -127,9 +137,20 @@ func (w *Worker) isGone() bool {
 	}
 }
 
-func (w *Worker) notify(n Notice) {
+// offerJob waits until the stream takes a job, and reports false if the application has gone or fallen silent first.
+func (w *Worker) offerJob(n Notice) bool {
 	select {
-	case w.notices <- n:
+	case w.offers <- n:
+		return true
+	case <-w.awaitSilence():
+	case <-w.gone:
+	}
+	return false
+}
+
+func (w *Worker) cancelJob(n Notice) {
+	select {
+	case w.cancels <- n:
 	case <-w.gone:
 	}
 }
@@ -150,8 +171,11 @@ func (w *Worker) removeJob(handle string) {
 	delete(w.jobs, handle)
 }
 
-// Notices returns what the application must be told, in order.
-func (w *Worker) Notices() <-chan Notice { return w.notices }
+// Jobs returns the jobs for the application. A job counts as running once it is taken from the channel.
+func (w *Worker) Jobs() <-chan Notice { return w.offers }
+
+// Cancellations returns the notices for the jobs that should give up.
+func (w *Worker) Cancellations() <-chan Notice { return w.cancels }
 
 // Ended returns a channel that is closed when the worker has ended.
 func (w *Worker) Ended() <-chan struct{} { return w.ended }
@@ -170,6 +194,7 @@ func (w *Worker) Stop() { w.stop() }
 
 // FinishJob ends a job with the result of a [client.Handler]. It reports whether the job was waiting for that.
 func (w *Worker) FinishJob(handle string, result error) bool {
+	w.noteSignOfLife()
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	waiting := w.jobs[handle]

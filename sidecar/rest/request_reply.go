@@ -43,7 +43,7 @@ func (s *server) request(w http.ResponseWriter, r *route.Request) error {
 		return p
 	}
 	m, release, err := s.backend.Call(sendContext(r), r.Params.Get("name").Text(), backend.Call{
-		Body: r, Length: r.Length, Timeout: r.Params.Get("timeout").Duration(), Options: requireOwner(opts, r),
+		Body: r, Length: r.Length, Options: requireOwner(opts, r),
 	})
 	defer release()
 	if err != nil {

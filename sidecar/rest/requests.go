@@ -145,6 +145,10 @@ var receiveParams = []route.Field{
 var expiredParam = route.Optional("expired", route.Bool,
 	"With true, dead letters that were requeued after their TTL had passed are delivered too.")
 
+var sendParams = fields(route.Optional("timeout", duration(time.Millisecond, maxReplyWait),
+	"How long the send may wait for the cluster, up to 10m. For a streamed body, it applies to each piece. The "+
+		"default is the sidecar's --timeout."))
+
 var timeoutParam = route.Optional("timeout", duration(time.Second, maxReplyWait),
 	"How long the send and the wait for the reply may take together, from 1s to 10m. The default is the sidecar's "+
 		"--timeout.")

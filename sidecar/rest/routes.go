@@ -24,7 +24,7 @@ func (s *server) routes() []route.Route {
 		ID: "send", Method: http.MethodPost, Path: "/v1/mailboxes/{name}/messages", Handle: s.send,
 		Summary: "Send a message",
 		Doc:     "The answer comes when a majority of replicas has the message on disk.",
-		InPath:  fields(mailboxName), InHeader: sendHeaders,
+		InPath:  fields(mailboxName), InQuery: sendParams, InHeader: sendHeaders,
 		Body: &route.Body{Optional: true, Doc: "The body of the message, as any bytes. The header Content-Type " +
 			"becomes its content type. A body above 1 MiB is streamed, and needs the mailbox setting opens=large."},
 		Answers: ok(sentType, "The message is stored."),
@@ -32,7 +32,7 @@ func (s *server) routes() []route.Route {
 		ID: "sendBatch", Method: http.MethodPost, Path: "/v1/mailboxes/{name}/batch", Handle: s.sendBatch,
 		Summary: "Send several messages",
 		Doc:     "A batch is not atomic: each message has its own result. " + listDoc,
-		InPath:  fields(mailboxName), InHeader: fields(ownerField),
+		InPath:  fields(mailboxName), InQuery: sendParams, InHeader: fields(ownerField),
 		Body: &route.Body{Type: batchType, MaxBytes: maxBatchBytes,
 			Doc: `Up to 100 messages in up to 8 MiB of JSON, such as {"messages":[{"text":"hello"}]}.`},
 		Answers: results(sentListType),
@@ -44,7 +44,7 @@ func (s *server) routes() []route.Route {
 			"failure. Nothing is sent if no mailbox matches (404), if all are skipped (409), or if more than 1,000 " +
 			"match (413). Each recipient has its own result. One whose title or signed name has expired, or is " +
 			"for another key, fails. " + listDoc,
-		InPath: fields(topicParam), InHeader: publishHeaders,
+		InPath: fields(topicParam), InQuery: sendParams, InHeader: publishHeaders,
 		Body: &route.Body{Optional: true, Doc: "The body of the message, as any bytes up to 1 MiB. The header " +
 			"Content-Type becomes its content type."},
 		Answers: results(publishedType),
@@ -78,6 +78,12 @@ func (s *server) routes() []route.Route {
 		Doc:     "The sidecar settles the messages in the background. The request is safe to repeat.",
 		InPath:  fields(workerParam), Body: jobResultsBody, Answers: ok(workerType, "The sidecar has the results."),
 	}, {
+		ID: "noteHeartbeat", Method: http.MethodPost, Path: "/v1/workers/{worker}/heartbeat", Handle: s.noteHeartbeat,
+		Summary: "Say that the program of a worker runs",
+		Doc: "Heartbeats are optional. After the first, a worker takes no jobs while it has had neither a heartbeat " +
+			"nor a result for 10 seconds. Jobs that were written to its stream keep their leases.",
+		InPath: fields(workerParam), Answers: ok(workerType, "The worker takes jobs."),
+	}, {
 		ID: "stopWorker", Method: http.MethodPost, Path: "/v1/workers/{worker}/stop", Handle: s.stopWorker,
 		Summary: "Stop a worker gracefully",
 		Doc: "No more jobs start. The stream ends when the running jobs have their results, or five seconds " +
@@ -101,7 +107,7 @@ func (s *server) routes() []route.Route {
 		Summary: "Reply to a received message",
 		Doc: "The reply goes to the message's reply_to mailbox. It has the message's correlation ID, or its ID if it " +
 			"has none. Reply before you acknowledge the message.",
-		InPath: fields(handleParam), InHeader: replyHeaders,
+		InPath: fields(handleParam), InQuery: sendParams, InHeader: replyHeaders,
 		Body: &route.Body{Optional: true, Doc: "The body of the reply, as any bytes up to 1 MiB. The header " +
 			"Content-Type becomes its content type."},
 		Answers: ok(sentType, "The reply is stored."),

@@ -169,16 +169,24 @@ func writeEvents(ctx context.Context, stream *route.Stream, worker *backend.Work
 	heartbeat := time.NewTicker(heartbeatEvery)
 	defer heartbeat.Stop()
 	for event := (workEvent{Kind: "WorkerStarted", Worker: worker.ID}); ; {
-		isLast := event.Kind == "WorkerEnded"
-		err := lines.Encode(&event)
-		if err == nil && (isLast || len(worker.Notices()) == 0) {
-			err = out.Flush()
+		if lines.Encode(&event) != nil {
+			return
 		}
-		if err != nil || isLast {
+		if event.Kind == "Job" {
+			select {
+			case notice := <-worker.Jobs(): // Jobs that are ready together share a write.
+				event = eventOf(notice)
+				continue
+			default:
+			}
+		}
+		if out.Flush() != nil || event.Kind == "WorkerEnded" {
 			return
 		}
 		select {
-		case notice := <-worker.Notices():
+		case notice := <-worker.Jobs():
+			event = eventOf(notice)
+		case notice := <-worker.Cancellations():
 			event = eventOf(notice)
 		case <-heartbeat.C:
 			event = workEvent{Kind: "Heartbeat"}
@@ -262,6 +270,15 @@ func jobResultOf(v *route.Value) error {
 		return backend.ResultOf(reason, client.Interrupted())
 	}
 	return nil
+}
+
+func (s *server) noteHeartbeat(w http.ResponseWriter, r *route.Request) error {
+	worker, err := s.backend.FindWorker(r.Params.Get("worker").Text())
+	if err != nil {
+		return err
+	}
+	worker.NoteHeartbeat()
+	return answer(w, http.StatusOK, workerStatus{Kind: "Worker", ID: worker.ID})
 }
 
 func (s *server) stopWorker(w http.ResponseWriter, r *route.Request) error {

@@ -25,6 +25,12 @@ func Exposed(path string, info fs.FileInfo) bool {
 	return exposed(mode, false) && exposed(mode, ok && user == 0 && !isRoot() || mountedReadOnly(path))
 }
 
+// IsPrivateDirectory reports whether a file is a directory of this process's user that no other user can access.
+func IsPrivateDirectory(info fs.FileInfo) bool {
+	user, _, ok := owner(info)
+	return ok && user == os.Geteuid() && info.IsDir() && !exposed(info.Mode().Perm(), false)
+}
+
 func exposed(mode fs.FileMode, mounted bool) bool {
 	if mounted {
 		return mode&0o027 != 0

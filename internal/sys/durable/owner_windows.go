@@ -8,4 +8,7 @@ func owner(fs.FileInfo) (user, group int, ok bool) { return 0, 0, false }
 // file's mode does not reflect them.
 func Exposed(string, fs.FileInfo) bool { return false }
 
+// IsPrivateDirectory reports whether a file is a directory. Windows has access lists in place of modes.
+func IsPrivateDirectory(info fs.FileInfo) bool { return info.IsDir() }
+
 func isRoot() bool { return false }

@@ -12,13 +12,18 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
+	"github.com/sealmq/sealmq/internal/sys/throttle"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/sidecar"
 )
 
-// lastAcksWithin is how long a private sidecar tries to complete its acks after its last user has gone.
-const lastAcksWithin = 5 * time.Second
+const (
+	// lastAcksWithin is how long a private sidecar tries to complete its acks after its last user has gone.
+	lastAcksWithin = 5 * time.Second
+	// repairEvery is how often it replaces what is missing from its directory.
+	repairEvery = 250 * time.Millisecond
+)
 
 // runPrivate serves the processes that hold the other end of standard input, until the last of them has closed it.
 func (s *command) runPrivate(cmd *cobra.Command, args []string) error {
@@ -45,15 +50,37 @@ func (s *command) runPrivate(cmd *cobra.Command, args []string) error {
 	defer running.Close()
 	// If the process that has started the sidecar is gone, its forks may still need it.
 	_ = s.Out.Document(api.Sidecar{Kind: "Sidecar", URL: running.URL(), Identity: running.Backend().Name()})
-	select {
-	case err := <-running.Failed():
+	if err := s.servePrivate(home, running); err != nil {
 		return err
-	case <-awaitEnd(s.Stdin):
 	}
 	ctx, cancel := context.WithTimeout(cmd.Context(), lastAcksWithin)
 	defer cancel()
 	s.finishAcks(ctx, running)
 	return home.remove()
+}
+
+// servePrivate keeps the directory whole until standard input ends. Whoever cleans up temporary files may delete them.
+func (s *command) servePrivate(home *privateDirectory, running *sidecar.Sidecar) error {
+	repeated := throttle.New(s.config.Log, time.Hour)
+	for ended, due := awaitEnd(s.Stdin), time.Tick(repairEvery); ; {
+		select {
+		case err := <-running.Failed():
+			return err
+		case <-ended:
+			return nil
+		case <-due:
+		}
+		err := home.reclaim()
+		if errors.Is(err, errServed) {
+			return err
+		}
+		if err == nil { // The pins come first, because a client that sees the socket may rely on them.
+			err = errors.Join(s.config.Client.FallbackPins.Sync(), running.RepairSocket())
+		}
+		if err != nil {
+			repeated.Warn("cannot repair the private directory", "error", err)
+		}
+	}
 }
 
 func checkPrivateFlags(cmd *cobra.Command, args []string) error {
@@ -69,7 +96,7 @@ func checkPrivateFlags(cmd *cobra.Command, args []string) error {
 }
 
 func (s *command) startPrivate(home *privateDirectory) (*sidecar.Sidecar, error) {
-	pins, err := client.OpenPins(home.pinsPath())
+	pins, err := client.OpenPrivatePins(home.pinsPath())
 	if err != nil {
 		return nil, err
 	}

@@ -2,6 +2,7 @@ package sidecar
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"net"
 	"os"
@@ -9,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/filelock"
 	"github.com/sealmq/sealmq/manage/fail"
 )
@@ -46,6 +48,41 @@ func claimDirectory(path string, within time.Duration) (*privateDirectory, error
 	return d, nil
 }
 
+// reclaim creates the directory and its lock again if they were deleted. It returns errServed if another sidecar has
+// taken the directory meanwhile.
+func (d *privateDirectory) reclaim() error {
+	if d.hasLock() {
+		return nil
+	}
+	if err := os.MkdirAll(d.path, 0o700); err != nil {
+		return err
+	}
+	// Another user can create a directory with the free name, and would then get the clients' plaintext.
+	if info, err := os.Lstat(d.path); err != nil || !durable.IsPrivateDirectory(info) {
+		return fmt.Errorf("%s is no longer a private directory of this user", d.path)
+	}
+	lock, err := os.OpenFile(d.lockPath(), os.O_RDWR|os.O_CREATE, 0o600)
+	if err != nil {
+		return err
+	}
+	if err := filelock.TryLock(lock); err != nil {
+		lock.Close()
+		if errors.Is(err, filelock.ErrLocked) {
+			return errServed
+		}
+		return err
+	}
+	d.unlock()
+	d.lock = lock
+	return nil
+}
+
+func (d *privateDirectory) hasLock() bool {
+	held, _ := d.lock.Stat()
+	found, _ := os.Lstat(d.lockPath())
+	return os.SameFile(held, found)
+}
+
 func (d *privateDirectory) awaitLock(within time.Duration) error {
 	for deadline := time.Now().Add(within); ; time.Sleep(5 * time.Millisecond) {
 		err := filelock.TryLock(d.lock)
@@ -68,6 +105,9 @@ func (d *privateDirectory) unlock() { _ = filelock.Release(d.lock) }
 
 // remove deletes the sidecar's files, and the directory if it has no others.
 func (d *privateDirectory) remove() error {
+	if d.reclaim() != nil { // The directory is another's.
+		return nil
+	}
 	entries, err := os.ReadDir(d.path)
 	for _, entry := range entries {
 		if name := strings.TrimPrefix(entry.Name(), "."); strings.HasPrefix(name, "learned.") {
