@@ -24,6 +24,7 @@ func TestGeneratedFiles(t *testing.T) {
 		"kind":     func(s Setting) string { return kindNames[s.Kind] },
 		"bit":      func(i int) int { return 1 << i },
 		"wrap":     func(text string) []string { return human.Wrap(text, 112) },
+		"wrapAt":   func(width int, text string) []string { return human.Wrap(text, width) },
 		"join":     strings.Join,
 		"camel":    camelCase,
 		"snake":    func(name string) string { return strings.ReplaceAll(name, "-", "_") },

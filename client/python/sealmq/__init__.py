@@ -29,7 +29,7 @@ from ._errors import (
 )
 from ._message import Message
 from ._models import Contents, Copy, Mailbox, Published, Requeued, Restore, Sent, StoredMessage
-from ._options import ConnectOptions, Duration, Outgoing, SendOptions, WorkOptions
+from ._options import ConnectOptions, Duration, Handler, Outgoing, SendOptions, WorkOptions
 from ._settings import MailboxSettings
 from ._version import __version__
 
@@ -42,6 +42,7 @@ __all__ = [
     "Contents",
     "Copy",
     "Duration",
+    "Handler",
     "InvalidRequestError",
     "KeyChangedError",
     "LeaseLostError",

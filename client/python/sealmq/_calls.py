@@ -61,6 +61,15 @@ class Call(Generic[T]):
     """Whether it changes nothing that the caller must know of."""
     wait: float | None = 0
     """How many seconds it may take beyond the client's timeout. None stands for no limit."""
+    timeout: float | None = None
+    """Its own timeout, in place of the client's."""
+
+    def set_timeout(self, timeout: Duration | None) -> Call[T]:
+        """Give a send its own timeout, unless that is None."""
+        if timeout is not None:
+            self.timeout = to_seconds("timeout", timeout)
+            self.path = add_query(self.path, {"timeout": timeout})
+        return self
 
     def read_answer(self, status: int, content: bytes) -> T:
         if status >= 300:
@@ -136,15 +145,15 @@ def _make_single_send(path: str, body: bytes | None, options: Mapping[str, Any])
     return _make_send(path, body, options, parse)
 
 
-def send(mailbox: str, body: bytes | None, options: SendOptions) -> Call[Sent]:
+def send(mailbox: str, body: bytes | None, timeout: Duration | None, options: SendOptions) -> Call[Sent]:
     """Without a body, the caller supplies a stream."""
     check_names(options, SendOptions)
-    return _make_single_send(build_mailbox_path(mailbox, "/messages"), body, options)
+    return _make_single_send(build_mailbox_path(mailbox, "/messages"), body, options).set_timeout(timeout)
 
 
-def reply(handle: str, body: Body, options: ReplyOptions) -> Call[Sent]:
+def reply(handle: str, body: Body, timeout: Duration | None, options: ReplyOptions) -> Call[Sent]:
     check_names(options, ReplyOptions)
-    return _make_single_send(f"/v1/messages/{_quote_name(handle)}/reply", to_bytes(body), options)
+    return _make_single_send(f"/v1/messages/{_quote_name(handle)}/reply", to_bytes(body), options).set_timeout(timeout)
 
 
 def request(
@@ -158,14 +167,15 @@ def request(
 
 
 def publish(
-    topic: str, body: Body, owners: Iterable[str], require_all: bool, options: MessageOptions
+    topic: str, body: Body, owners: Iterable[str], require_all: bool, timeout: Duration | None, options: MessageOptions
 ) -> Call[Published]:
     check_names(options, MessageOptions)
     named = owners if isinstance(owners, str) else ",".join(owners)
     extended = {**options, "owner": named or None, "require_all": require_all or None}
     content = to_bytes(body)
     step = StepCheck(options, content)
-    return _make_send(f"/v1/topics/{_quote_name(topic)}/messages", content, extended, partial(_parse_published, step))
+    call = _make_send(f"/v1/topics/{_quote_name(topic)}/messages", content, extended, partial(_parse_published, step))
+    return call.set_timeout(timeout)
 
 
 def _parse_published(step: StepCheck, d: Document) -> Published:
@@ -194,10 +204,13 @@ def _sum_up(kind: type[E], failures: Sequence[SealMQError], what: str) -> E:
 class Batch:
     """Sends any number of messages, in as many requests as they need. It stops after a request with a failure."""
 
-    def __init__(self, mailbox: str, messages: Iterable[Body | Outgoing], owner: str | None) -> None:
+    def __init__(
+        self, mailbox: str, messages: Iterable[Body | Outgoing], owner: str | None, timeout: Duration | None
+    ) -> None:
         if isinstance(messages, Body):
             raise TypeError("messages must be a list of bodies, not one body")
         self._path = build_mailbox_path(mailbox, "/batch")
+        self._timeout = timeout
         self._headers = encode_headers({"owner": owner})
         encoded = [_encode_outgoing(m if isinstance(m, Outgoing) else Outgoing(m)) for m in messages]
         self._messages = [message for message, _ in encoded]
@@ -221,7 +234,7 @@ class Batch:
         call = make_json_call("POST", self._path, {"messages": part}, parse)
         call.headers.update(self._headers)
         call.repeatable = all(_is_keyed(message) for message in part)
-        return call
+        return call.set_timeout(self._timeout)
 
     def note_failure(self, error: SealMQError) -> None:
         self.note_results([error] * (self._end - len(self._results)))
@@ -298,6 +311,13 @@ def _split(items: list[T]) -> list[list[T]]:
     return [items[start : start + MAX_LIST] for start in range(0, len(items), MAX_LIST)]
 
 
+def _list_seqs(seqs: Iterable[int]) -> list[str]:
+    """Return sequence numbers as JSON has them. The digits of a string must not stand for several messages."""
+    if isinstance(seqs, bytes | bytearray):
+        raise TypeError("seqs must be a list of sequence numbers, not bytes")
+    return [seqs] if isinstance(seqs, str) else [str(seq) for seq in seqs]
+
+
 def download(message: Contents) -> Call[None]:
     d = message._document
     path = d.get("body_url") or build_mailbox_path(d["mailbox"], f"/messages/{d['seq']}/body", digest=d.get("digest"))
@@ -361,13 +381,13 @@ def move_dead_letters(verb: str, mailbox: str, seqs: Iterable[int]) -> list[Call
     path = build_mailbox_path(mailbox, f"/dead/{verb}")
     return [
         make_json_call("POST", path, {"seqs": part}, lambda d: Requeued(d["messages"], d.get("expired", 0)))
-        for part in _split([str(seq) for seq in seqs])
+        for part in _split(_list_seqs(seqs))
     ]
 
 
 def retry_now(mailbox: str, seqs: Iterable[int]) -> list[Call[int]]:
     """Return the calls that end the delays of some messages."""
-    return [_make_retry_call(mailbox, {"seqs": part}) for part in _split([str(seq) for seq in seqs])]
+    return [_make_retry_call(mailbox, {"seqs": part}) for part in _split(_list_seqs(seqs))]
 
 
 def retry_all_now(mailbox: str) -> Call[int]:
@@ -379,7 +399,7 @@ def _make_retry_call(mailbox: str, selection: Document) -> Call[int]:
 
 
 def cancel_scheduled(mailbox: str, seqs: Iterable[int]) -> list[Call[int]]:
-    return _make_cancel_calls(mailbox, "seqs", [str(seq) for seq in seqs])
+    return _make_cancel_calls(mailbox, "seqs", _list_seqs(seqs))
 
 
 def cancel_sent(mailbox: str, ids: Iterable[str]) -> list[Call[int]]:

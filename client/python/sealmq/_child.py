@@ -3,7 +3,7 @@
 The child's standard input is the lifeline: a pipe to which nobody writes. This process and its forks hold the other
 end, and the child exits when the last of them has closed it, however that happened. They all keep the reading end too,
 so that any of them can restart a child that has died. The new child has the same lifeline, socket and directory, and
-finds the pins of the earlier one there.
+finds the pins of the earlier one there. A child that runs repairs its directory, so a missing socket is not its end.
 """
 
 from __future__ import annotations
@@ -35,6 +35,7 @@ _DIRECTORY_PREFIX = "sealmq-"
 _MAX_SOCKET_PATH = 103  # This is the limit of macOS.
 _START_SECONDS = 60
 _EXIT_SECONDS = 15
+_REPAIR_SECONDS = 5
 _LEVELS = {"DEBUG": logging.DEBUG, "INFO": logging.INFO, "WARN": logging.WARNING}
 
 
@@ -64,6 +65,8 @@ class Child:
             if self._closed:
                 raise make_closed_error()
             home = self._home
+            if home:
+                home.await_repair()
             if home and home.is_usable():
                 if not _is_listening(home.socket):
                     _log.warning("the sidecar has died, and is started again")
@@ -141,6 +144,12 @@ class _Home:
         is_own = stat.S_ISDIR(directory.st_mode) and directory.st_uid == os.geteuid()
         return is_own and _is_pipe_end(self._inode, self.lifeline) and _is_pipe_end(self._inode, self._held)
 
+    def await_repair(self) -> None:
+        """Give the child time to replace a socket that was deleted. Only that child has the learned pins."""
+        deadline = time.monotonic() + _REPAIR_SECONDS
+        while _is_missing(self.socket) and time.monotonic() < deadline:
+            time.sleep(0.02)
+
     def leave(self) -> None:
         if not self.is_usable():
             self._close_pipe()
@@ -157,6 +166,14 @@ class _Home:
         while _is_locked(self.directory) and time.monotonic() < deadline:
             time.sleep(0.002)
         shutil.rmtree(self.directory, ignore_errors=True)
+
+
+def _is_missing(path: str) -> bool:
+    try:
+        os.lstat(path)
+    except OSError as error:
+        return isinstance(error, FileNotFoundError)
+    return False
 
 
 def _is_locked(directory: str) -> bool:

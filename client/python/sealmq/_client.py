@@ -5,19 +5,21 @@ from __future__ import annotations
 import io
 import os
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from datetime import datetime
 from typing import TYPE_CHECKING, BinaryIO, NoReturn
 
 from . import _calls, _jobs
 from ._endpoint import choose_endpoint
 from ._errors import SealMQError, make_closed_error
+from ._help import list_options
 from ._message import Message
 from ._models import Contents, Mailbox, Published, Requeued, Restore, Sent, StoredMessage
 from ._options import (
     Body,
     ConnectOptions,
     Duration,
+    Handler,
     MessageOptions,
     Outgoing,
     ReceiveOptions,
@@ -32,12 +34,13 @@ from ._settings import MailboxSettings
 from ._tracing import make_tracer
 from ._transport import Transport
 from ._upload import Stream, Upload
-from ._worker import StopEvent, Worker
+from ._worker import StopEvent, Worker, await_workers, run_workers
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
 
 
+@list_options
 def connect(path: str | os.PathLike[str] | None = None, **options: Unpack[ConnectOptions]) -> Client:
     """Start a client for one service. It does not wait for the cluster.
 
@@ -50,6 +53,7 @@ def connect(path: str | os.PathLike[str] | None = None, **options: Unpack[Connec
     return Client(path, **options)
 
 
+@list_options
 class Client:
     """The connection of one service. Threads and forks can share it. Close it, or use it in a with block."""
 
@@ -79,8 +83,7 @@ class Client:
         self._is_closing = True
         for worker in workers:
             worker.stop()
-        for worker in workers:
-            worker.await_end()
+        await_workers(workers)
         self._transport.close()
 
     def is_ready(self) -> bool:
@@ -95,26 +98,42 @@ class Client:
         """Ask the cluster for its newest restore from a backup. The result is None if it was never restored."""
         return self._transport.perform(_calls.last_restore())
 
-    def send(self, mailbox: str, body: Body | Stream, **options: Unpack[SendOptions]) -> Sent:
+    def send(
+        self, mailbox: str, body: Body | Stream, *, timeout: Duration | None = None, **options: Unpack[SendOptions]
+    ) -> Sent:
         """Send a message, and return when a majority of replicas has it on disk.
 
         The body is bytes, text, a binary file or an iterable of bytes. Above 1 MiB, the mailbox needs `opens="large"`.
+
+        Args:
+            timeout: How long this call waits, in place of the client's timeout. For a stream, it applies to each piece.
         """
         if isinstance(body, Body):
-            call = _calls.send(mailbox, to_bytes(body), options)
+            call = _calls.send(mailbox, to_bytes(body), timeout, options)
             with self._tracer.trace_send("send", mailbox, call):
                 return self._transport.perform(call)
-        call = _calls.send(mailbox, None, options)
+        call = _calls.send(mailbox, None, timeout, options)
         with self._tracer.trace_send("send", mailbox, call), Upload(body) as upload:
             return self._transport.perform(call, upload)
 
-    def send_batch(self, mailbox: str, messages: Iterable[Body | Outgoing], *, owner: str | None = None) -> list[Sent]:
+    def send_batch(
+        self,
+        mailbox: str,
+        messages: Iterable[Body | Outgoing],
+        *,
+        owner: str | None = None,
+        timeout: Duration | None = None,
+    ) -> list[Sent]:
         """Send any number of messages in their order. That is much faster than one `send` after another.
+
+        Args:
+            owner: The service that must own the mailbox.
+            timeout: How long each part of up to 100 messages waits, in place of the client's timeout.
 
         Raises:
             BatchError: Some messages were not stored. A batch is not atomic, so see its `results`.
         """
-        batch = _calls.Batch(mailbox, messages, owner)
+        batch = _calls.Batch(mailbox, messages, owner, timeout)
         for call in iter(batch.build_next_call, None):
             try:
                 with self._tracer.trace_send("send", mailbox, call):
@@ -130,6 +149,7 @@ class Client:
         *,
         owners: Iterable[str] = (),
         require_all: bool = False,
+        timeout: Duration | None = None,
         **options: Unpack[MessageOptions],
     ) -> Published:
         """Send a copy to each mailbox that matches a pattern such as "orders.created.>".
@@ -137,11 +157,12 @@ class Client:
         Args:
             owners: Services whose mailboxes get a copy without a signed title, where names are not enforced.
             require_all: Treat a mailbox that would be skipped as a failure.
+            timeout: How long this call waits, in place of the client's timeout.
 
         Raises:
             PublishError: Only some copies were stored. Repeat the call with the same idempotency key.
         """
-        call = _calls.publish(topic, body, owners, require_all, options)
+        call = _calls.publish(topic, body, owners, require_all, timeout, options)
         with self._tracer.trace_send("publish", topic, call):
             return self._transport.perform(call)
 
@@ -154,7 +175,11 @@ class Client:
         timeout: Duration | None = None,
         **options: Unpack[RequestOptions],
     ) -> Contents:
-        """Send a request, and return its reply. `reply_to` is a mailbox of this service that is only for that."""
+        """Send a request, and return its reply. `reply_to` is a mailbox of this service that is only for that.
+
+        Args:
+            timeout: How long the send and the reply may take together, in place of the client's timeout.
+        """
         call = _calls.request(mailbox, body, reply_to, timeout, options)
         with self._tracer.trace_send("send", mailbox, call):
             return self._transport.perform(call)
@@ -173,6 +198,9 @@ class Client:
         backoff, and finally becomes a dead letter. It can also raise `NotNow` or `NeverAgain`. The lease lasts for as
         long as the handler runs.
 
+        Each job has its own copy of the caller's context variables. In a Flask application context, jobs that can
+        overlap each get a new one, whose teardown precedes the ack.
+
         After `time_limit`, `message.cancelled` is true, and an exception is a failure whose last error names the limit.
         Python cannot interrupt a thread. If the handler still runs after `grace`, its message fails, and the worker
         stops and raises an error with the code `timeout`. The process should then exit.
@@ -180,15 +208,31 @@ class Client:
         The worker continues through outages. It stops gracefully when `stop` is set or the client is closed, and in the
         main thread at SIGTERM and Ctrl-C. After Ctrl-C, it raises KeyboardInterrupt.
         """
-        worker = Worker(self._transport, self._tracer, _jobs.plan_work(mailbox, handler, options), handler)
-        self._workers[worker] = os.getpid()
+        self.work_all({mailbox: handler}, stop=stop, **options)
+
+    def work_all(
+        self,
+        handlers: Mapping[str, Callable[[Message], object] | Handler],
+        *,
+        stop: StopEvent | None = None,
+        **options: Unpack[WorkOptions],
+    ) -> None:
+        """Like `work`, with a worker for each mailbox or pattern. A stop, or the end of one worker, stops them all.
+
+        The options apply to each worker. To give one its own, pass `Handler(function, concurrency=2)`.
+        """
+        workers = [Worker(self._transport, self._tracer, plan) for plan in _jobs.plan_all(handlers, options)]
+        self._workers.update(dict.fromkeys(workers, os.getpid()))
         try:
             if self._is_closing:
-                worker.has_ended.set()
+                for worker in workers:
+                    worker.has_ended.set()
                 raise make_closed_error()
-            worker.run(stop)
+            run_workers(workers, stop)
         finally:
-            del self._workers[worker]
+            for worker in workers:
+                worker.flask.close()
+                del self._workers[worker]
 
     def receive(
         self, mailbox: str, *, max_messages: int = 1, wait: Duration = 0, **options: Unpack[ReceiveOptions]

@@ -24,11 +24,13 @@ _TOKEN = "SEALMQ_SIDECAR_TOKEN"
 REPEAT_AFTER = 0.2
 """The pause before a request is repeated. A sidecar that is dying may accept a connection for a moment."""
 
+_ANSWER_MARGIN = 1.0
+"""How long the sidecar has for its answer after a call's own timeout."""
 _DEFAULT_TIMEOUT = 30.0
 _DEFAULT_MEMORY = "1GiB"
 """It is only a limit. The sidecar's own default allows five streams, and a few handlers would take them all."""
 _BROKEN = "the connection to the sidecar broke"
-_CHILD_OPTIONS = ("credentials", "identity", "memory", "program", "runtime_dir")
+_CHILD_OPTIONS = ("credentials", "identity", "memory", "outage_timeout", "program", "runtime_dir")
 
 
 @dataclass(frozen=True)
@@ -49,6 +51,8 @@ class Endpoint:
 
         The sidecar limits each of its steps by the timeout, and explains the cause better, so this leaves it the time.
         """
+        if call.timeout is not None:
+            return call.timeout + _ANSWER_MARGIN
         return None if call.wait is None else 2 * self.timeout + 5 + call.wait
 
 
@@ -66,7 +70,7 @@ def choose_endpoint(path: str | os.PathLike[str] | None, options: ConnectOptions
         return _plan_child(credentials, timeout, options)
     if path is not None or any(options.get(name) is not None for name in _CHILD_OPTIONS):
         raise make_config_error(
-            "a sidecar at a URL has its own credentials and program", f"Leave out the path and {_CHILD_OPTIONS}"
+            "a sidecar at a URL has its own credentials and flags", f"Leave out the path and {_CHILD_OPTIONS}"
         )
     return _check_remote(url, timeout, options)
 
@@ -102,6 +106,13 @@ def _plan_child(credentials: dict[str, str], timeout: float, options: ConnectOpt
     identity = options.get("identity")
     command += [f"--as={identity}", "sidecar"] if identity else ["sidecar"]
     command += [f"--memory={options.get('memory') or _DEFAULT_MEMORY}"]
+    if (given := options.get("outage_timeout")) is not None:
+        seconds = to_seconds("outage_timeout", given)
+        if seconds < 0.001:  # Until its first connection, the child counts as cut off too.
+            raise make_config_error(
+                "outage_timeout must be above zero", "Allow a second or two for the first connection"
+            )
+        command += [f"--outage-timeout={seconds:.3f}s"]
     token = secrets.token_urlsafe(32)
     environment = {
         name: value

@@ -102,6 +102,18 @@ class NeverAgain(Exception):
     """Raise this in a handler to move the message to the dead-letter queue at once. The text is its last error."""
 
 
+def unwrap_verdict(error: BaseException) -> BaseException:
+    """Return the NeverAgain or the longest NotNow of an exception group that has nothing else, as from a TaskGroup."""
+    if not hasattr(error, "subgroup"):  # Python 3.10 has groups only as a library.
+        return error
+    parts = [unwrap_verdict(part) for part in getattr(error, "exceptions", ())]
+    finals = [part for part in parts if isinstance(part, NeverAgain)]
+    delays = [part for part in parts if isinstance(part, NotNow)]
+    if not parts or len(finals) + len(delays) < len(parts):
+        return error
+    return finals[0] if finals else max(delays, key=lambda part: part.seconds)
+
+
 _CLASS_BY_CODE: dict[str, type[SealMQError]] = {
     "bad_token": ConfigError,
     "config": ConfigError,

@@ -14,14 +14,24 @@ import os
 import threading
 import time
 import traceback
-from collections.abc import Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
+from typing import Any
 
 from ._calls import Call, build_mailbox_path, clamp_delay, make_json_call, shorten_reason
-from ._errors import NeverAgain, NotNow, SealMQError, UnavailableError, make_argument_error, parse_problem
+from ._errors import (
+    NeverAgain,
+    NotNow,
+    SealMQError,
+    UnavailableError,
+    make_argument_error,
+    parse_problem,
+    unwrap_verdict,
+)
 from ._forks import exit_fork
 from ._models import Delivery, Document
-from ._options import WorkOptions, check_names, encode_fields, to_seconds
+from ._options import Handler, WorkOptions, check_names, encode_fields, to_seconds
+from ._scopes import MisuseError
 
 _log = logging.getLogger("sealmq")
 
@@ -35,6 +45,10 @@ _MIN_OVERRUN = 1.0
 HEARTBEAT_EVERY = 10.0
 MAX_MISSED_HEARTBEATS = 6
 """A stream that has had a heartbeat counts as broken once it misses so many. Older sidecars send none."""
+BEAT_EVERY = 3.0
+"""How often a worker without results says that its process runs. After ten silent seconds, it gets no more jobs."""
+ENDS_WORKER = (KeyboardInterrupt, SystemExit, MisuseError)
+"""Any other exception of a handler only fails its job."""
 _MIN_DELAY = 0.1
 _REPORT_EVERY = 10.0
 
@@ -44,6 +58,8 @@ class WorkPlan:
     """The checked options of a worker."""
 
     mailbox: str
+    handler: Callable[[Any], object]
+    around: Callable[[Any], object] | None
     start: Call[None]
     concurrency: int
     stop_within: float
@@ -53,11 +69,29 @@ class WorkPlan:
     """How long a handler may go on after its time limit."""
 
 
-def plan_work(mailbox: str, handler: object, options: WorkOptions) -> WorkPlan:
-    # Calling a generator function runs none of its code, so every message would be acknowledged unseen.
-    if not callable(handler) or inspect.isgeneratorfunction(handler) or inspect.isasyncgenfunction(handler):
+def plan_all(handlers: Mapping[str, Callable[[Any], object] | Handler], defaults: WorkOptions) -> list[WorkPlan]:
+    if not isinstance(handlers, Mapping) or not handlers:
+        raise TypeError("handlers must be a dict with a handler for each mailbox, and must not be empty")
+    check_names(defaults, WorkOptions)
+    plans = []
+    for mailbox, given in handlers.items():
+        handler = given if isinstance(given, Handler) else Handler(given)
+        own: Any = {name: value for name, value in handler.options.items() if value is not None}
+        plans.append(_plan_work(mailbox, handler.function, defaults | own))
+    return plans
+
+
+def _is_function(value: object) -> bool:
+    """Calling a generator function runs none of its code, so every message would be acknowledged unseen."""
+    return callable(value) and not inspect.isgeneratorfunction(value) and not inspect.isasyncgenfunction(value)
+
+
+def _plan_work(mailbox: str, handler: Callable[[Any], object], options: WorkOptions) -> WorkPlan:
+    if not _is_function(handler):
         raise TypeError("the handler must be a function that takes a message, and not a generator")
-    check_names(options, WorkOptions)
+    around = options.pop("around", None)
+    if around is not None and not _is_function(around):
+        raise TypeError("around must be a function that returns a context manager: decorate it with @contextmanager")
     concurrency, grace = options.get("concurrency"), options.get("grace")
     if concurrency is not None and not (isinstance(concurrency, int) and 1 <= concurrency <= 1000):
         raise make_argument_error("concurrency must be an integer from 1 to 1000")
@@ -67,7 +101,8 @@ def plan_work(mailbox: str, handler: object, options: WorkOptions) -> WorkPlan:
     limit = options.get("time_limit")
     limit_seconds = 0 if limit is None else to_seconds("time_limit", limit)
     overrun = max(grace_seconds, _MIN_OVERRUN)
-    return WorkPlan(mailbox, start, concurrency or 1, grace_seconds + _AFTER_GRACE, limit_seconds or math.inf, overrun)
+    stop_within = grace_seconds + _AFTER_GRACE
+    return WorkPlan(mailbox, handler, around, start, concurrency or 1, stop_within, limit_seconds or math.inf, overrun)
 
 
 def finish_jobs(worker: str, results: Sequence[Document]) -> Call[None]:
@@ -76,8 +111,44 @@ def finish_jobs(worker: str, results: Sequence[Document]) -> Call[None]:
     return call
 
 
+def send_heartbeat(worker: str) -> Call[None]:
+    return Call("POST", f"/v1/workers/{worker}/heartbeat", lambda _: None, repeatable=True, harmless=True)
+
+
 def stop_worker(worker: str) -> Call[None]:
     return Call("POST", f"/v1/workers/{worker}/stop", lambda _: None, repeatable=True, harmless=True)
+
+
+class Pulse:
+    """Says when the worker of a stream must send a heartbeat, and whether a failed request ends the stream.
+
+    The first heartbeat precedes the first handler, which may keep all other Python code from running.
+    """
+
+    def __init__(self) -> None:
+        self.due = math.inf
+        self.has_beaten = False
+        self._is_supported = True
+        self._first_refusal = math.inf
+
+    def note_request(self) -> None:
+        self.due = time.monotonic() + BEAT_EVERY if self._is_supported else math.inf
+
+    def outlasts(self, error: SealMQError) -> bool:
+        """Report whether the stream may stay open after a request for its worker has failed."""
+        if error.code != "lease_lost":
+            return False
+        # The last line of the stream is on its way, unless the request has reached another sidecar.
+        self._first_refusal = min(self._first_refusal, time.monotonic())
+        return time.monotonic() - self._first_refusal < BEAT_EVERY
+
+    def outlasts_heartbeat(self, error: SealMQError) -> bool:
+        """Like `outlasts`, for a heartbeat. It can wait for the next one, and a sidecar of 0.5.0 takes none."""
+        if error.code == "lease_lost":
+            return self.outlasts(error)
+        if not error.retryable and not self.has_beaten:
+            self._is_supported, self.due = False, math.inf
+        return error.retryable or not self.has_beaten
 
 
 class LineSplitter:
@@ -142,11 +213,13 @@ class Judge:
             error = RuntimeError("the handler has returned after its nack had failed")
         if error is None:
             return {"handle": message.handle, "verdict": "done"}
+        error = unwrap_verdict(error)
         if isinstance(error, NotNow):
             delay = max(clamp_delay(error.seconds), _MIN_DELAY)
             return {"handle": message.handle, "verdict": "not_now", **encode_fields({"delay": delay})}
         is_final = isinstance(error, NeverAgain)
-        if isinstance(error, KeyboardInterrupt) or (message.cancelled and not message._is_overdue and not is_final):
+        has_given_up = message.cancelled and not message._is_overdue and not is_final
+        if has_given_up or isinstance(error, KeyboardInterrupt | MisuseError):
             return make_interrupted_result(message)
         self._report_failure(message, error, is_final or message.last_try)
         verdict = "never_again" if is_final else "failed"

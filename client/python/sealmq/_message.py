@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from . import _calls
+from ._help import list_options
 from ._models import Delivery, Document, Sent
 from ._options import Body, Duration, ReplyOptions
 from ._tracing import Tracer
@@ -14,6 +15,7 @@ if TYPE_CHECKING:
     from typing_extensions import Unpack
 
 
+@list_options
 class Message(Delivery):
     """A leased message. After `receive`, settle it with `ack` or `nack`. In `work`, the handler's result does that."""
 
@@ -52,8 +54,12 @@ class Message(Delivery):
         """Make the lease end after this time from now. `work` does that by itself."""
         self._transport.perform(_calls.settle("extend", [self], lease=lease)[0])
 
-    def reply(self, body: Body, **options: Unpack[ReplyOptions]) -> Sent:
-        """Send a reply to the mailbox in `reply_to`. Do that before the message is settled."""
-        call = _calls.reply(self.handle, body, options)
+    def reply(self, body: Body, *, timeout: Duration | None = None, **options: Unpack[ReplyOptions]) -> Sent:
+        """Send a reply to the mailbox in `reply_to`. Do that before the message is settled.
+
+        Args:
+            timeout: How long this call waits, in place of the client's timeout.
+        """
+        call = _calls.reply(self.handle, body, timeout, options)
         with self._tracer.trace_send("send", self.reply_to or "", call):
             return self._transport.perform(call)

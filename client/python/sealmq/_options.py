@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import math
 import os
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from datetime import datetime, timedelta
+from enum import Enum
 from typing import TYPE_CHECKING, Any, Literal, Protocol, TypeAlias, TypedDict
 from urllib.parse import quote
 
@@ -31,73 +33,92 @@ class StepInput(Protocol):
 
 
 class ConnectOptions(TypedDict, total=False):
-    """The options of `connect`. None stands for an option that is left out, here and in all other calls."""
+    """The options of `connect`. None stands for an option that is left out, here and in all other calls.
+
+    Attributes:
+        credentials: The text of a credentials file, in place of its path.
+        identity: With a context file, the identity directory to use.
+        timeout: How long a call waits for the cluster. The default is 30 seconds.
+        outage_timeout: Once the cluster has been unreachable for this long, calls fail at once. Workers and acks keep
+            waiting. By default, each call waits for its timeout.
+        tracing: Create OpenTelemetry spans, and pass their context on in messages.
+        memory: The child's --memory, which limits the bodies under way. The default of "1GiB" allows 42 streams at a
+            time.
+        program: The program sealmq, in place of $SEALMQ_PROGRAM or the one in the package.
+        runtime_dir: Where the private directory with the child's socket is created. The default is the temporary
+            directory.
+        url: The URL of a sidecar that is already running. No child is started.
+        token: The token of that sidecar. The default is $SEALMQ_SIDECAR_TOKEN.
+        ca_file: The certificate authorities of an https URL. The default is the system's.
+    """
 
     credentials: str | None
-    """The text of a credentials file, in place of its path."""
     identity: str | None
-    """With a context file, the identity directory to use."""
     timeout: Duration | None
-    """How long a call waits for the cluster. The default is 30 seconds."""
+    outage_timeout: Duration | None
     tracing: bool | None
-    """Create OpenTelemetry spans, and pass their context on in messages."""
     memory: int | str | None
-    """The child's --memory, which limits the bodies under way. The default of "1GiB" allows 42 streams at a time."""
     program: str | os.PathLike[str] | None
-    """The program sealmq, in place of $SEALMQ_PROGRAM or the one in the package."""
     runtime_dir: str | os.PathLike[str] | None
-    """Where the private directory with the child's socket is created. The default is the temporary directory."""
     url: str | None
-    """The URL of a sidecar that is already running. No child is started."""
     token: str | None
-    """The token of that sidecar. The default is $SEALMQ_SIDECAR_TOKEN."""
     ca_file: str | os.PathLike[str] | None
-    """The certificate authorities of an https URL. The default is the system's."""
 
 
 class ReplyOptions(TypedDict, total=False):
-    """The options that a reply can have."""
+    """The options that a reply can have.
+
+    Attributes:
+        idempotency_key: Sends with the same key are stored once, so the send is safe to repeat.
+        step: A leased message or its `step_origin`, and a name, such as `(message, "bill")`. It replaces the
+            idempotency key. All deliveries of that message store the step once, and the first body wins. Send it on
+            every delivery, never behind an inbox, and before the ack. After a restore of the cluster, a step of an
+            earlier delivery raises LeaseLostError.
+        content_type: The media type of the body, such as "application/json".
+        headers: Up to 1 KiB of your own headers, which are encrypted with the body.
+        ttl: The message expires after this time, from one minute.
+        priority: One of "low", "normal", "high" and "urgent".
+        compress: Compress the body if the mailbox allows that. Do not use it where others' text stands next to a
+            secret.
+    """
 
     idempotency_key: str | None
-    """Sends with the same key are stored once, so the send is safe to repeat."""
     step: tuple[StepInput | str, str] | None
-    """A leased message or its `step_origin`, and a name, such as `(message, "bill")`. It replaces the idempotency key.
-
-    All deliveries of that message store the step once, and the first body wins. Send it on every delivery, never behind
-    an inbox, and before the ack. After a restore of the cluster, a step of an earlier delivery raises LeaseLostError.
-    """
     content_type: str | None
     headers: Mapping[str, str] | None
-    """Up to 1 KiB of your own headers, which are encrypted with the body."""
     ttl: Duration | None
-    """The message expires after this time, from one minute."""
     priority: Priority | None
     compress: bool | None
-    """Compress the body if the mailbox allows that. Do not use it where others' text stands next to a secret."""
 
 
 class MessageOptions(ReplyOptions, total=False):
-    """The options that each message of a batch can have."""
+    """The options that each message of a batch can have.
+
+    Attributes:
+        order_key: Messages with the same ordering key are handled one after another.
+        delay: Deliver the message only after this time.
+        deliver_at: Deliver the message only from this time on. It needs a time zone.
+        reply_to: The service's own mailbox in which it expects a reply.
+        correlation: An ID that a reply repeats.
+        receipt_to: The service's own mailbox for a receipt.
+    """
 
     order_key: str | None
-    """Messages with the same ordering key are handled one after another."""
     delay: Duration | None
-    """Deliver the message only after this time."""
     deliver_at: datetime | None
-    """Deliver the message only from this time on. It needs a time zone."""
     reply_to: str | None
-    """The service's own mailbox in which it expects a reply."""
     correlation: bytes | None
-    """An ID that a reply repeats."""
     receipt_to: str | None
-    """The service's own mailbox for a receipt."""
 
 
 class SendOptions(MessageOptions, total=False):
-    """The options of a send."""
+    """The options of a send.
+
+    Attributes:
+        owner: The service that must own the mailbox.
+    """
 
     owner: str | None
-    """The service that must own the mailbox."""
 
 
 class RequestOptions(TypedDict, total=False):
@@ -113,25 +134,34 @@ class RequestOptions(TypedDict, total=False):
 
 
 class ReceiveOptions(TypedDict, total=False):
-    """The options that `receive` and `work` share."""
+    """The options that `receive` and `work` share.
+
+    Attributes:
+        lease: How long a message stays hidden from other receivers. The default is the mailbox's setting.
+        per_key: How many messages of one ordering key may be leased at a time.
+        expired: Also accept dead letters that were requeued after their TTL.
+    """
 
     lease: Duration | None
-    """How long a message stays hidden from other receivers. The default is the mailbox's setting."""
     per_key: int | None
-    """How many messages of one ordering key may be leased at a time."""
     expired: bool | None
-    """Also accept dead letters that were requeued after their TTL."""
 
 
 class WorkOptions(ReceiveOptions, total=False):
-    """The options of `work`."""
+    """The options of `work`.
+
+    Attributes:
+        concurrency: How many handlers run at a time. The default is 1.
+        time_limit: How long a handler may take before it is cancelled. By default, and with 0, there is no limit.
+        grace: How long running handlers may take after a stop, or after their time limit. The default is 20 seconds.
+        around: Takes the message of each job, and returns a context manager that surrounds its handler and ends before
+            the ack. It can replace the handler's exception by raising another, but cannot swallow it.
+    """
 
     concurrency: int | None
-    """How many handlers run at a time. The default is 1."""
     time_limit: Duration | None
-    """How long a handler may take before it is cancelled. By default, and with 0, there is no limit."""
     grace: Duration | None
-    """How long running handlers may take after a stop, or after their time limit. The default is 20 seconds."""
+    around: Callable[[Any], AbstractContextManager[object] | AbstractAsyncContextManager[object]] | None
 
 
 class Outgoing:
@@ -140,6 +170,15 @@ class Outgoing:
     def __init__(self, body: Body, **options: Unpack[MessageOptions]) -> None:
         check_names(options, MessageOptions)
         self.body = body
+        self.options = options
+
+
+class Handler:
+    """A handler of `work_all` that has its own options."""
+
+    def __init__(self, function: Callable[[Any], object], **options: Unpack[WorkOptions]) -> None:
+        check_names(options, WorkOptions)
+        self.function = function
         self.options = options
 
 
@@ -204,6 +243,7 @@ def encode_fields(options: Mapping[str, object]) -> dict[str, Any]:
 
 
 def _encode_value(name: str, value: object) -> object:
+    value = _to_plain(value)
     if name in _DURATIONS and not isinstance(value, str):
         return f"{math.ceil(round(to_seconds(name, value) * 1000, 3))}ms"
     if isinstance(value, datetime):
@@ -214,10 +254,15 @@ def _encode_value(name: str, value: object) -> object:
         return memoryview(value).hex()  # type: ignore[arg-type]  # It raises the TypeError.
     if name == "step":
         source, step_name = split_step(value)
-        return f"{source if isinstance(source, str) else source.step_origin} {step_name}"
+        return f"{source if isinstance(source, str) else source.step_origin} {_to_plain(step_name)}"
     if isinstance(value, Mapping):
         return dict(value)
     return value
+
+
+def _to_plain(value: object) -> object:
+    """Return the value of an enum's member that is also a str or an int, as JSON does. str() would give its name."""
+    return value.value if isinstance(value, Enum) and isinstance(value, str | int) else value
 
 
 def encode_texts(options: Mapping[str, object]) -> dict[str, str]:

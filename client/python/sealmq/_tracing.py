@@ -8,7 +8,7 @@ from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any
 
 from ._calls import Call
-from ._errors import NeverAgain, NotNow, SealMQError, make_config_error
+from ._errors import NeverAgain, NotNow, SealMQError, make_config_error, unwrap_verdict
 from ._models import Delivery
 from ._version import __version__
 
@@ -84,9 +84,10 @@ class _OpenTelemetryTracer(Tracer):
         with self._api.use_span(span, end_on_exit=True, record_exception=False, set_status_on_exception=False):
             try:
                 yield
-            except NotNow:
-                raise
-            except Exception as error:
+            except Exception as raised:
+                error = unwrap_verdict(raised)
+                if isinstance(error, NotNow):
+                    raise
                 kind = "never_again" if isinstance(error, NeverAgain) else "failed"
                 is_ours = isinstance(error, SealMQError) and not in_handler
                 span.set_attribute("error.type", getattr(error, "code", kind) if is_ours else kind)

@@ -130,7 +130,8 @@ class Transport:
             cause = error.args[0] if error.args else None
             if isinstance(error, NewConnectionError | ConnectTimeoutError) or _is_refused_certificate(cause):
                 raise explain_unreachable(error) from error
-            raise explain_broken(call, isinstance(error, ReadTimeoutError)) from error
+            has_stalled = any(isinstance(part, TimeoutError) for part in error.args)  # while the body was written
+            raise explain_broken(call, has_stalled or isinstance(error, ReadTimeoutError)) from error
 
     def close(self) -> None:
         self._closed = True

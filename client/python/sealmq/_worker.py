@@ -1,8 +1,8 @@
 """The worker of the blocking client.
 
 A reader thread queues the jobs of the sidecar's stream, and a pool of threads calls the handler. A supervisor thread
-reports their results, and opens a new stream if one breaks. The calling thread only waits, so an exception from a
-signal handler can interrupt nothing but that.
+reports their results, sends heartbeats, and opens a new stream if one breaks. The calling thread only waits, so
+an exception from a signal handler can interrupt nothing but that.
 """
 
 from __future__ import annotations
@@ -14,8 +14,8 @@ import queue
 import socket
 import threading
 import time
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Sequence
+from contextlib import nullcontext, suppress
 from typing import Protocol
 
 from urllib3 import HTTPResponse
@@ -26,6 +26,7 @@ from ._errors import SealMQError
 from ._forks import keep_from_forks
 from ._message import Message
 from ._models import Document
+from ._scopes import FlaskScope, Hook, MisuseError
 from ._signals import stopping_at_signals
 from ._tracing import Tracer
 from ._transport import Transport
@@ -49,6 +50,7 @@ class _Stream:
         self.socket.settimeout(None)
         keep_from_forks(self.socket)
         self.worker_id = ""
+        self.pulse = _jobs.Pulse()
         self.running: dict[str, Message] = {}
         self.has_ended = False
         self.error: SealMQError | None = None
@@ -60,53 +62,75 @@ class _Stream:
                 self.socket.shutdown(socket.SHUT_RDWR)
 
 
+def run_workers(workers: Sequence[Worker], stop: StopEvent | None) -> None:
+    """Work until a stop or the end of one worker, and raise what has ended the first."""
+
+    def stop_all() -> None:
+        for worker in workers:
+            worker.stop()
+
+    with stopping_at_signals(stop_all):
+        if stop is not None and stop.is_set():
+            stop_all()
+        try:
+            for worker in workers:
+                worker.start()
+            await_workers(workers, stop)
+        except BaseException:
+            try:  # The stop is graceful, unless one was already under way or another exception follows.
+                if not any(worker.is_stopping() for worker in workers):
+                    stop_all()
+                    await_workers(workers)
+            finally:
+                for worker in workers:
+                    worker.abort()
+            raise
+    failed = [worker for worker in workers if worker.raised]
+    if failed:
+        raise min(failed, key=lambda worker: worker.raised_at).raised  # type: ignore[misc]
+
+
+def await_workers(workers: Sequence[Worker], stop: StopEvent | None = None) -> None:
+    """Wait until all workers have ended or are late. One that stops takes the others with it."""
+    while running := [worker for worker in workers if not worker.check_end()]:
+        if len(running) < len(workers) or any(w.is_stopping() for w in running) or (stop is not None and stop.is_set()):
+            for worker in running:
+                worker.stop()
+        running[0].has_ended.wait(_POLL_SECONDS)
+
+
 class Worker:
-    def __init__(
-        self,
-        transport: Transport,
-        tracer: Tracer,
-        plan: _jobs.WorkPlan,
-        handler: Callable[[Message], object],
-    ) -> None:
+    def __init__(self, transport: Transport, tracer: Tracer, plan: _jobs.WorkPlan) -> None:
         self._transport = transport
         self._tracer = tracer
         self._plan = plan
-        self._handler = handler
+        self._context = contextvars.copy_context()
+        self.flask = FlaskScope(plan.concurrency)
         self._judge = _jobs.Judge()
         self._jobs: queue.SimpleQueue[tuple[_Stream, Message] | None] = queue.SimpleQueue()
         # None only wakes the supervisor.
         self._results: queue.SimpleQueue[tuple[_Stream, Document] | None] = queue.SimpleQueue()
         self._streams: list[_Stream] = []  # the present one, and earlier ones whose jobs still run
         self._stop_by: float | None = None
-        self._raised: BaseException | None = None
         self._threads: list[threading.Thread] = []  # those that call the handler
+        self.raised: BaseException | None = None
+        self.raised_at = math.inf
         self.has_ended = threading.Event()
 
-    def run(self, stop: StopEvent | None) -> None:
-        """Work until a stop, and raise what has ended the worker."""
-        with stopping_at_signals(self.stop):
-            if stop is not None and stop.is_set():
-                self.stop()
-            _start_thread("sealmq-worker", self._supervise)
-            try:
-                self.await_end(stop)
-            except BaseException:
-                self._stop_after_exception()
-                raise
-        if self._raised:
-            raise self._raised
+    def start(self) -> None:
+        _start_thread("sealmq-worker", self._supervise)
 
-    def await_end(self, stop: StopEvent | None = None) -> None:
-        """Wait until the worker has ended, or is late. The supervisor may be waiting for a frozen sidecar."""
-        while not self.has_ended.wait(_POLL_SECONDS):
-            if self._stop_by is not None and time.monotonic() >= self._stop_by:
-                self._raised = self._raised or _jobs.make_late_error()
-                self._abort()
-                return
-            if stop is not None and stop.is_set():
-                self.stop()
-            if self._has_stuck_orphan():
-                self._end_with(_jobs.make_stuck_error(self._plan))
+    def check_end(self) -> bool:
+        """Report whether the worker has ended, or is late. The supervisor may be waiting for a frozen sidecar."""
+        if self.has_ended.is_set():
+            return True
+        if self._stop_by is not None and time.monotonic() >= self._stop_by:
+            self._end_with(_jobs.make_late_error())
+            self.abort()
+            return True
+        if self._has_stuck_orphan():
+            self._end_with(_jobs.make_stuck_error(self._plan))
+        return False
 
     def _has_stuck_orphan(self) -> bool:
         """Whether a job whose stream has ended ignores its time limit. No sidecar watches such a job."""
@@ -114,25 +138,19 @@ class Worker:
         ended = [stream for stream in self._streams if stream.has_ended]
         return any(message._deadline < due for stream in ended for message in list(stream.running.values()))
 
-    def _stop_after_exception(self) -> None:
-        """Stop gracefully, unless a stop was already under way or another exception follows."""
-        try:
-            if self._stop_by is None:
-                self.stop()
-                self.await_end()
-        finally:
-            self._abort()
-
     def stop(self) -> None:
         """Begin a graceful stop. It takes no lock, so a signal handler can call it."""
         if self._stop_by is None:
             self._stop_by = time.monotonic() + self._plan.stop_within
             self._results.put(None)
 
+    def is_stopping(self) -> bool:
+        return self._stop_by is not None
+
     def is_own_thread(self) -> bool:
         return threading.current_thread() in self._threads
 
-    def _abort(self) -> None:
+    def abort(self) -> None:
         self._stop_by = 0
         for stream in list(self._streams):
             stream.cut()
@@ -144,7 +162,7 @@ class Worker:
                 self._threads.append(_start_thread("sealmq-handler", self._handle_jobs))
             self._follow_streams()
         except BaseException as error:
-            self._raised = self._raised or error
+            self._end_with(error)
         finally:
             for _ in range(self._plan.concurrency):
                 self._jobs.put(None)
@@ -189,7 +207,8 @@ class Worker:
     def _report_results(self, stream: _Stream) -> None:
         has_asked_to_stop = False
         while not stream.has_ended:
-            taken = self._take_results(self._stop_by)
+            due = min(stream.pulse.due, math.inf if self._stop_by is None else self._stop_by)
+            taken = self._take_results(None if due == math.inf else due)
             results = [result for source, result in taken if source is stream]
             try:
                 # The stop comes first, or an interrupted message would come back to this worker.
@@ -197,12 +216,24 @@ class Worker:
                     has_asked_to_stop = True
                     self._transport.perform(_jobs.stop_worker(stream.worker_id))
                 if results:
+                    stream.pulse.note_request()
                     self._transport.perform(_jobs.finish_jobs(stream.worker_id, results))
+                elif time.monotonic() >= stream.pulse.due:
+                    self._send_heartbeat(stream)
                 taken = [(source, result) for source, result in taken if source is not stream]
             except SealMQError as error:
-                if error.code != "lease_lost":  # With that code, the last line of the stream is on its way.
+                if not stream.pulse.outlasts(error):
                     stream.cut()
             self._settle_orphans(taken)
+
+    def _send_heartbeat(self, stream: _Stream) -> None:
+        stream.pulse.note_request()
+        try:
+            self._transport.perform(_jobs.send_heartbeat(stream.worker_id))
+            stream.pulse.has_beaten = True
+        except SealMQError as error:
+            if not stream.pulse.outlasts_heartbeat(error):
+                stream.cut()
 
     def _take_results(self, until: float | None) -> list[tuple[_Stream, Document]]:
         """Wait for results or a wake-up. Raise an error if the worker should have stopped by now."""
@@ -255,32 +286,39 @@ class Worker:
             stream.socket.settimeout(_jobs.HEARTBEAT_EVERY * _jobs.MAX_MISSED_HEARTBEATS)
         elif event["kind"] == "WorkerStarted":
             stream.worker_id = event["worker"]
+            self._send_heartbeat(stream)
             self._results.put(None)
         elif event["kind"] == "WorkerEnded":
             stream.error = _jobs.read_ending(event)
 
     def _handle_jobs(self) -> None:
         for stream, message in iter(self._jobs.get, None):
-            result = _jobs.make_interrupted_result(message) if message.cancelled else self._call_handler(message)
+            result = _jobs.make_interrupted_result(message)
+            if not message.cancelled:
+                result = self._context.copy().run(self._run_job, message)
             message._deadline = math.inf
             self._results.put((stream, result))
 
-    def _call_handler(self, message: Message) -> Document:
+    def _run_job(self, message: Message) -> Document:
         message._deadline = time.monotonic() + self._plan.time_limit
+        around = self._plan.around
         try:
-            with self._tracer.trace_handler(self._plan.mailbox, message):
-                returned = self._handler(message)
-            if inspect.isawaitable(returned):  # Its work has not begun, so the message must not be acknowledged.
-                self._end_with(TypeError("the handler is async: use sealmq.aio.connect"))
-                return _jobs.make_interrupted_result(message)
+            with (
+                self._tracer.trace_handler(self._plan.mailbox, message),
+                self.flask.surround_job(),
+                Hook(around(message)) if around else nullcontext(),
+            ):
+                if inspect.isawaitable(self._plan.handler(message)):  # Its work has not begun.
+                    raise MisuseError("the handler is async: use sealmq.aio.connect")
         except BaseException as error:
-            if not isinstance(error, Exception):
+            if isinstance(error, _jobs.ENDS_WORKER):
                 self._end_with(error)
             return self._judge.judge(message, error)
         return self._judge.judge(message, None)
 
     def _end_with(self, error: BaseException) -> None:
-        self._raised = self._raised or error
+        if self.raised is None:
+            self.raised, self.raised_at = error, time.monotonic()
         self.stop()
 
 

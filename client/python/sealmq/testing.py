@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING
 
 from ._client import Client
 from ._errors import make_config_error
+from ._help import list_options
 from ._options import ConnectOptions
 from ._program import explain_start_failure, find_program
 
@@ -28,6 +29,7 @@ if TYPE_CHECKING:
 __all__ = ["Cluster"]
 
 
+@list_options
 class Cluster:
     """A cluster on free local ports, with TLS, permissions and encryption as in production."""
 
@@ -49,7 +51,7 @@ class Cluster:
             except OSError as error:
                 self._temporary.cleanup()
                 raise explain_start_failure(self._program, error) from error
-        self._stop = weakref.finalize(self, _stop_nodes, os.getpid(), process)
+        self._stop = weakref.finalize(self, _stop_nodes, os.getpid(), process, _start_guard(process, self._directory))
         assert process.stdout
         if not process.stdout.readline():
             detail = f"the test cluster has not started: {log.read_text(errors='replace').strip()}"
@@ -102,7 +104,16 @@ def _list_patterns(patterns: Iterable[str]) -> list[str]:
     return [patterns] if isinstance(patterns, str) else list(patterns)
 
 
-def _stop_nodes(owner: int, process: subprocess.Popen[bytes]) -> None:
+def _start_guard(nodes: subprocess.Popen[bytes], directory: Path) -> subprocess.Popen[bytes]:
+    """Start a process that removes the cluster when its standard input ends, because the test was killed."""
+    script = 'read -r line; kill -9 "$1"; sleep 1; rm -rf "$2"'
+    command = ["/bin/sh", "-c", script, "sealmq-guard", str(nodes.pid), str(directory)]
+    quiet = subprocess.DEVNULL
+    return subprocess.Popen(command, stdin=subprocess.PIPE, stdout=quiet, stderr=quiet, start_new_session=True)
+
+
+def _stop_nodes(owner: int, nodes: subprocess.Popen[bytes], guard: subprocess.Popen[bytes]) -> None:
     if os.getpid() == owner:  # A fork must leave the cluster to the test.
-        with process:
-            process.kill()
+        for process in (guard, nodes):
+            with process:
+                process.kill()

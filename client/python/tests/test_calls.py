@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import enum
 import hashlib
 import inspect
 import io
@@ -13,7 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timedelta, timezone
 
 import pytest
-from helpers import PATIENCE, working
+from helpers import PATIENCE, eventually, working
 
 import sealmq
 import sealmq.aio
@@ -309,3 +310,21 @@ def test_mailboxes(shop, billing, box):
     billing.delete_mailbox(box)
     with pytest.raises(sealmq.NotFoundError):
         shop.send(box, b"")
+
+
+def test_a_string_is_one_sequence_number(billing, box):
+    billing.send_batch(box, [b""] * 12)
+    eventually(lambda: [m.nack(final=True) for m in billing.receive(box, max_messages=12)] == [])
+    with pytest.raises(TypeError):
+        billing.discard_dead(box, b"\x01")
+    assert billing.discard_dead(box, "12") == 1
+    assert [m.seq for m in billing.dead_letters(box)] == list(range(1, 12))
+
+
+def test_a_member_of_an_enum_is_the_same_key_in_every_call(billing, box):
+    class Key(str, enum.Enum):
+        ORDER = "order-17"
+
+    billing.send(box, b"", idempotency_key=Key.ORDER)
+    again = billing.send_batch(box, [sealmq.Outgoing(b"", idempotency_key=key) for key in (Key.ORDER, "order-17")])
+    assert [sent.duplicate for sent in again] == [True, True]

@@ -1,4 +1,4 @@
-"""The asyncio client. It has the methods of `sealmq.Client`, which describes them.
+"""The asyncio client. It has the methods of `sealmq.Client`.
 
 import sealmq.aio
 

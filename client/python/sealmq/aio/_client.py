@@ -6,18 +6,20 @@ import asyncio
 import inspect
 import os
 import time
-from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Iterable
+from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Iterable, Mapping
 from datetime import datetime
 from typing import TYPE_CHECKING, NoReturn
 
-from .. import _calls, _jobs
+from .. import _calls, _client, _jobs
 from .._endpoint import choose_endpoint
 from .._errors import SealMQError, make_closed_error
+from .._help import describe_like, list_options
 from .._models import Contents, Mailbox, Published, Requeued, Restore, Sent, StoredMessage
 from .._options import (
     Body,
     ConnectOptions,
     Duration,
+    Handler,
     MessageOptions,
     Outgoing,
     ReceiveOptions,
@@ -32,18 +34,21 @@ from .._settings import MailboxSettings
 from .._tracing import make_tracer
 from .._upload import Stream, Upload
 from ._message import Message
+from ._shield import shield_from_anyio
 from ._transport import Transport
-from ._worker import Worker
+from ._worker import Worker, run_workers
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
 
 
+@list_options
 def connect(path: str | os.PathLike[str] | None = None, **options: Unpack[ConnectOptions]) -> Client:
     """Like `sealmq.connect`, but the child starts with `async with` or with the first call. It needs no event loop."""
     return Client(path, **options)
 
 
+@describe_like(_client.Client)
 class Client:
     """The connection of one service, for asyncio. It has the methods of `sealmq.Client`."""
 
@@ -70,9 +75,10 @@ class Client:
         self._is_closing = True
         for worker in workers:
             worker.stop()
-        for worker in workers:
-            await worker.has_ended.wait()
-        await self._transport.close()
+        with shield_from_anyio():
+            for worker in workers:
+                await worker.has_ended.wait()
+            await self._transport.close()
 
     async def is_ready(self) -> bool:
         try:
@@ -85,21 +91,31 @@ class Client:
         return await self._transport.perform(_calls.last_restore())
 
     async def send(
-        self, mailbox: str, body: Body | Stream | AsyncIterable[bytes], **options: Unpack[SendOptions]
+        self,
+        mailbox: str,
+        body: Body | Stream | AsyncIterable[bytes],
+        *,
+        timeout: Duration | None = None,
+        **options: Unpack[SendOptions],
     ) -> Sent:
-        """Send a message. If the call is cancelled, the message may still be stored."""
+        """The body can also be an async iterable. If the call is cancelled, the message may still be stored."""
         if isinstance(body, Body):
-            call = _calls.send(mailbox, to_bytes(body), options)
+            call = _calls.send(mailbox, to_bytes(body), timeout, options)
             with self._tracer.trace_send("send", mailbox, call):
                 return await self._transport.perform(call)
-        call = _calls.send(mailbox, None, options)
+        call = _calls.send(mailbox, None, timeout, options)
         with self._tracer.trace_send("send", mailbox, call), Upload(body) as upload:
             return await self._transport.perform(call, upload)
 
     async def send_batch(
-        self, mailbox: str, messages: Iterable[Body | Outgoing], *, owner: str | None = None
+        self,
+        mailbox: str,
+        messages: Iterable[Body | Outgoing],
+        *,
+        owner: str | None = None,
+        timeout: Duration | None = None,
     ) -> list[Sent]:
-        batch = _calls.Batch(mailbox, messages, owner)
+        batch = _calls.Batch(mailbox, messages, owner, timeout)
         for call in iter(batch.build_next_call, None):
             try:
                 with self._tracer.trace_send("send", mailbox, call):
@@ -115,9 +131,10 @@ class Client:
         *,
         owners: Iterable[str] = (),
         require_all: bool = False,
+        timeout: Duration | None = None,
         **options: Unpack[MessageOptions],
     ) -> Published:
-        call = _calls.publish(topic, body, owners, require_all, options)
+        call = _calls.publish(topic, body, owners, require_all, timeout, options)
         with self._tracer.trace_send("publish", topic, call):
             return await self._transport.perform(call)
 
@@ -146,16 +163,27 @@ class Client:
 
         A handler is cancelled at its `time_limit`, when its lease is lost, or when the grace period is over.
         """
+        await self.work_all({mailbox: handler}, stop=stop, **options)
+
+    async def work_all(
+        self,
+        handlers: Mapping[str, Callable[[Message], Awaitable[object]] | Handler],
+        *,
+        stop: asyncio.Event | None = None,
+        **options: Unpack[WorkOptions],
+    ) -> None:
         if stop is not None and not inspect.iscoroutinefunction(stop.wait):
             raise TypeError("stop must be an asyncio.Event")
         if self._is_closing:
             raise make_closed_error()
-        worker = Worker(self._transport, self._tracer, _jobs.plan_work(mailbox, handler, options), handler)
-        self._workers[worker] = os.getpid()
+        workers = [Worker(self._transport, self._tracer, plan) for plan in _jobs.plan_all(handlers, options)]
+        self._workers.update(dict.fromkeys(workers, os.getpid()))
         try:
-            await worker.run(stop)
+            await run_workers(workers, stop)
         finally:
-            del self._workers[worker]
+            for worker in workers:
+                worker.flask.close()
+                del self._workers[worker]
 
     async def receive(
         self, mailbox: str, *, max_messages: int = 1, wait: Duration = 0, **options: Unpack[ReceiveOptions]

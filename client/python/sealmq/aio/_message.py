@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from .. import _calls
+from .. import _calls, _message
+from .._help import describe_like
 from .._models import Delivery, Document, Sent
 from .._options import Body, Duration, ReplyOptions
 from .._tracing import Tracer
@@ -14,6 +15,7 @@ if TYPE_CHECKING:
     from typing_extensions import Unpack
 
 
+@describe_like(_message.Message)
 class Message(Delivery):
     """A leased message. It has the methods of `sealmq.Message`."""
 
@@ -41,7 +43,7 @@ class Message(Delivery):
     async def extend(self, lease: Duration | None = None) -> None:
         await self._transport.perform(_calls.settle("extend", [self], lease=lease)[0])
 
-    async def reply(self, body: Body, **options: Unpack[ReplyOptions]) -> Sent:
-        call = _calls.reply(self.handle, body, options)
+    async def reply(self, body: Body, *, timeout: Duration | None = None, **options: Unpack[ReplyOptions]) -> Sent:
+        call = _calls.reply(self.handle, body, timeout, options)
         with self._tracer.trace_send("send", self.reply_to or "", call):
             return await self._transport.perform(call)

@@ -79,7 +79,7 @@ class Transport:
 
     async def _exchange(self, call: Call[Any], upload: Upload | None) -> tuple[int, bytes]:
         # Calls that may last long take no place, and a worker's results must not wait behind sends.
-        places = await self._take_place() if call.wait == 0 and not call.harmless else None
+        places = await self._take_place(call) if call.wait == 0 and not call.harmless else None
         try:
             async with await self._request(call, upload, self.endpoint.limit_answer(call)) as answer:
                 if places and answer.ok:
@@ -89,22 +89,23 @@ class Transport:
             if places:
                 places.release()
 
-    async def _take_place(self) -> asyncio.Semaphore:
-        """Wait for as long as other calls succeed, so that only an outage makes a long queue fail."""
+    async def _take_place(self, call: Call[Any]) -> asyncio.Semaphore:
+        """Wait for as long as other calls succeed, so that only an outage or a call's own timeout ends the wait."""
         places = self._places[await self._get_session()]
+        limit = self.endpoint.timeout if call.timeout is None else call.timeout
         while True:
             successes = self._successes
             with suppress(asyncio.TimeoutError):
-                await asyncio.wait_for(places.acquire(), self.endpoint.timeout if places.locked() else None)
+                await asyncio.wait_for(places.acquire(), limit if places.locked() else None)
                 return places
-            if successes == self._successes:
+            if successes == self._successes or call.timeout is not None:
                 hint = "Check the cluster with: sealmq status"
                 raise UnavailableError("timeout", "earlier calls are still under way", hint, retryable=True)
 
     async def _read_all(self, call: Call[Any], answer: aiohttp.ClientResponse) -> bytes:
         try:
             return await answer.read()
-        except aiohttp.ClientError as error:
+        except (aiohttp.ClientError, asyncio.TimeoutError) as error:
             raise self._explain(call, error) from error
 
     async def open_answer(self, call: Call[Any], limit: float | None) -> aiohttp.ClientResponse:
@@ -133,7 +134,7 @@ class Transport:
                 return await self._send(call, upload, limit)
         except (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError) as error:
             raise explain_unreachable(error) from error
-        except aiohttp.ClientError as error:
+        except (aiohttp.ClientError, asyncio.TimeoutError) as error:
             raise self._explain(call, error) from error
 
     async def _send(self, call: Call[Any], upload: Upload | None, limit: float | None) -> aiohttp.ClientResponse:
@@ -148,19 +149,20 @@ class Transport:
         session = await self._get_session()
         # A Unix socket connects at once, so only a blocked event loop could exceed a limit.
         connect_limit = None if self.endpoint.child else self.endpoint.timeout
+        total = limit if call.timeout is not None and not upload else None  # It also limits the writing of the body.
         return await session.request(
             call.method,
             URL(self.endpoint.url + call.path, encoded=True),
             data=body,
             headers=headers,
             allow_redirects=False,
-            timeout=aiohttp.ClientTimeout(sock_connect=connect_limit, sock_read=limit),
+            timeout=aiohttp.ClientTimeout(total=total, sock_connect=connect_limit, sock_read=limit),
         )
 
-    def _explain(self, call: Call[Any], error: aiohttp.ClientError) -> SealMQError:
+    def _explain(self, call: Call[Any], error: Exception) -> SealMQError:
         if self._closed:
             return keep_doubt(call, make_closed_error())
-        return explain_broken(call, isinstance(error, aiohttp.ServerTimeoutError))
+        return explain_broken(call, isinstance(error, asyncio.TimeoutError))
 
     async def close(self) -> None:
         self._closed = True

@@ -1,7 +1,7 @@
 """The worker of the asyncio client.
 
-One task reads the sidecar's stream, and starts a task for each job. Another reports their results. The caller's task
-only waits, so that its cancellation can become a graceful stop.
+One task reads the sidecar's stream, and starts a task for each job. Another reports their results, and sends
+heartbeats. The caller's task only waits, so that its cancellation can become a graceful stop.
 """
 
 from __future__ import annotations
@@ -9,11 +9,12 @@ from __future__ import annotations
 import asyncio
 import inspect
 import json
+import logging
 import math
 import socket
 import time
-from collections.abc import Awaitable, Callable
-from contextlib import suppress
+from collections.abc import Awaitable, Sequence
+from contextlib import nullcontext, suppress
 
 import aiohttp
 
@@ -21,10 +22,17 @@ from .. import _calls, _jobs
 from .._errors import SealMQError
 from .._forks import keep_from_forks
 from .._models import Document
+from .._scopes import FlaskScope, Hook
 from .._signals import stopping_at_signals
 from .._tracing import Tracer
 from ._message import Message
+from ._shield import shield_from_anyio
 from ._transport import Transport
+
+_log = logging.getLogger("sealmq")
+
+_EXIT_SECONDS = 10.0
+"""How long an event loop may go on after a signal has stopped its workers, before that is reported."""
 
 
 class _Stream:
@@ -33,6 +41,7 @@ class _Stream:
     def __init__(self, answer: aiohttp.ClientResponse) -> None:
         self.answer = answer
         self.worker_id = ""
+        self.pulse = _jobs.Pulse()
         self.running: dict[str, Message] = {}
         self.results: list[Document] = []
         self.has_news = asyncio.Event()
@@ -43,6 +52,17 @@ class _Stream:
         self._socket = transport and _SocketNumber(transport.get_extra_info("socket"))
         if self._socket:
             keep_from_forks(self._socket)
+
+    async def await_news(self) -> None:
+        """Wait for news, or until a heartbeat is due."""
+        if self.has_ended or self.pulse.due == math.inf:
+            await self.has_news.wait()
+            return
+        timer = asyncio.get_running_loop().call_later(self.pulse.due - time.monotonic(), self.has_news.set)
+        try:
+            await self.has_news.wait()
+        finally:
+            timer.cancel()
 
     def watch_heartbeats(self) -> None:
         """Close the stream once it has fallen silent. A blocked event loop counts as one missed heartbeat at most."""
@@ -63,52 +83,87 @@ class _SocketNumber:
         return self._wrapped.fileno()
 
 
+async def run_workers(workers: Sequence[Worker], stop: asyncio.Event | None) -> None:
+    """Work until a stop or the end of one worker, and raise what has ended the first."""
+    loop = asyncio.get_running_loop()
+    signalled = asyncio.Event()
+    errors: list[BaseException] = []
+    running = [asyncio.ensure_future(worker.run(errors)) for worker in workers]
+    events = [signalled, stop, *(worker.stopping for worker in workers)]
+    reasons = [asyncio.ensure_future(event.wait()) for event in events if event]
+    try:
+        with stopping_at_signals(lambda: loop.call_soon_threadsafe(signalled.set)):
+            try:
+                await asyncio.wait([*running, *reasons], return_when=asyncio.FIRST_COMPLETED)
+            finally:
+                for worker in workers:
+                    worker.stop()
+                with shield_from_anyio():
+                    await asyncio.wait(running)
+    finally:
+        for task in reasons:
+            task.cancel()
+        for worker in workers:
+            worker.abort()
+    if signalled.is_set():
+        loop.call_later(_EXIT_SECONDS, _report_lingering)
+    if errors:
+        raise errors[0]
+
+
+def _report_lingering() -> None:
+    _log.warning("a signal has stopped the workers, but other tasks keep the process alive: end them when work returns")
+
+
 class Worker:
-    def __init__(
-        self,
-        transport: Transport,
-        tracer: Tracer,
-        plan: _jobs.WorkPlan,
-        handler: Callable[[Message], Awaitable[object]],
-    ) -> None:
+    def __init__(self, transport: Transport, tracer: Tracer, plan: _jobs.WorkPlan) -> None:
         self._transport = transport
         self._tracer = tracer
         self._plan = plan
-        self._handler = handler
+        self.flask = FlaskScope(plan.concurrency)
         self._judge = _jobs.Judge()
         self._places = asyncio.Semaphore(plan.concurrency)  # The jobs of a broken stream may still have some.
         self._tasks: set[asyncio.Task[None]] = set()
         self._handling: dict[Message, asyncio.Task[None]] = {}
         self._stream: _Stream | None = None
-        self._stopping = asyncio.Event()
-        self._raised: BaseException | None = None
+        self._following: asyncio.Task[None] | None = None
+        self._errors: list[BaseException] = []
+        self.stopping = asyncio.Event()
         self.has_ended = asyncio.Event()
 
-    async def run(self, stop: asyncio.Event | None) -> None:
-        """Work until a stop, and raise what has ended the worker."""
-        loop = asyncio.get_running_loop()
-        following = asyncio.ensure_future(self._follow_streams())
-        reasons = [asyncio.ensure_future(event.wait()) for event in (self._stopping, stop) if event]
+    async def run(self, errors: list[BaseException]) -> None:
+        """Work until a stop, and add what has ended the worker to the errors. A task must not raise SystemExit."""
+        self._errors = errors
+        following = self._following = asyncio.ensure_future(self._follow_streams())
+        stopping = asyncio.ensure_future(self.stopping.wait())
         try:
-            with stopping_at_signals(lambda: loop.call_soon_threadsafe(self.stop)):
-                try:
-                    await asyncio.wait([following, *reasons], return_when=asyncio.FIRST_COMPLETED)
-                finally:
-                    self.stop()
-                    await asyncio.wait([following], timeout=self._plan.stop_within)
-            if self._raised:
-                raise self._raised
+            await asyncio.wait([following, stopping], return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait([following], timeout=self._plan.stop_within)
             if not following.done():
                 raise _jobs.make_late_error()
             following.result()
+        except Exception as error:
+            errors.append(error)
         finally:
-            for task in (following, *reasons, *self._tasks):
-                task.cancel()
-            self.has_ended.set()
+            stopping.cancel()
+            self.abort()
+
+    def abort(self) -> None:
+        """End the worker without waiting for its jobs."""
+        if self.has_ended.is_set():
+            return
+        self.stopping.set()
+        self.has_ended.set()
+        for task in filter(None, (self._following, *self._tasks)):
+            task.cancel()
+
+    def _end_with(self, error: BaseException) -> None:
+        self._errors.append(error)
+        self.stop()
 
     def stop(self) -> None:
         """Begin a graceful stop."""
-        self._stopping.set()
+        self.stopping.set()
         if self._stream:
             self._stream.has_news.set()
 
@@ -117,18 +172,18 @@ class Worker:
 
     async def _follow_streams(self) -> None:
         failures = 0
-        while not self._stopping.is_set():
+        while not self.stopping.is_set():
             began = time.monotonic()
             try:
                 await self._follow_stream()
             except SealMQError as error:
-                is_late = self._stopping.is_set() and error.code == "timeout"
+                is_late = self.stopping.is_set() and error.code == "timeout"
                 if is_late or not error.retryable:
                     raise
                 failures = 0 if time.monotonic() - began > 10 else failures
                 _jobs.report_interruption(error, failures)
                 with suppress(asyncio.TimeoutError):
-                    await asyncio.wait_for(self._stopping.wait(), _jobs.choose_pause(failures))
+                    await asyncio.wait_for(self.stopping.wait(), _jobs.choose_pause(failures))
                 failures += 1
         if self._tasks:
             await asyncio.wait(self._tasks)
@@ -144,7 +199,7 @@ class Worker:
                 for event in splitter.feed(chunk):
                     if event["kind"] == "WorkerEnded":
                         return _raise_ending(event)
-                    self._follow_event(stream, event)
+                    await self._follow_event(stream, event)
         except (aiohttp.ClientError, json.JSONDecodeError):
             pass
         finally:
@@ -166,10 +221,9 @@ class Worker:
             handling.cancel()
         await asyncio.wait([handling], timeout=self._plan.overrun)
         if not handling.done():
-            self._raised = self._raised or _jobs.make_stuck_error(self._plan)
-            self.stop()
+            self._end_with(_jobs.make_stuck_error(self._plan))
 
-    def _follow_event(self, stream: _Stream, event: Document) -> None:
+    async def _follow_event(self, stream: _Stream, event: Document) -> None:
         if event["kind"] == "Job":
             message = Message(event["message"], self._transport, self._tracer)
             stream.running[message.handle] = message
@@ -183,6 +237,7 @@ class Worker:
             stream.watch_heartbeats()
         elif event["kind"] == "WorkerStarted":
             stream.worker_id = event["worker"]
+            await self._send_heartbeat(stream)
             stream.has_news.set()
 
     def _start_task(self, work: Awaitable[None]) -> None:
@@ -195,7 +250,7 @@ class Worker:
         has_asked_to_stop = False
         while not stream.has_ended or stream.running or stream.results:
             if not stream.results:
-                await stream.has_news.wait()
+                await stream.await_news()
             stream.has_news.clear()
             results, stream.results = stream.results[: _jobs.MAX_RESULTS], stream.results[_jobs.MAX_RESULTS :]
             if stream.has_ended:
@@ -203,15 +258,27 @@ class Worker:
                 continue
             try:
                 # The stop comes first, or an interrupted message would come back to this worker.
-                if self._stopping.is_set() and stream.worker_id and not has_asked_to_stop:
+                if self.stopping.is_set() and stream.worker_id and not has_asked_to_stop:
                     has_asked_to_stop = True
                     await self._transport.perform(_jobs.stop_worker(stream.worker_id))
                 if results:
+                    stream.pulse.note_request()
                     await self._transport.perform(_jobs.finish_jobs(stream.worker_id, results))
+                elif time.monotonic() >= stream.pulse.due:
+                    await self._send_heartbeat(stream)
             except SealMQError as error:
-                if error.code != "lease_lost":  # With that code, the last line of the stream is on its way.
+                if not stream.pulse.outlasts(error):
                     stream.answer.close()
                 await self._settle_orphans(results)
+
+    async def _send_heartbeat(self, stream: _Stream) -> None:
+        stream.pulse.note_request()
+        try:
+            await self._transport.perform(_jobs.send_heartbeat(stream.worker_id))
+            stream.pulse.has_beaten = True
+        except SealMQError as error:
+            if not stream.pulse.outlasts_heartbeat(error):
+                stream.answer.close()
 
     async def _settle_orphans(self, results: list[Document]) -> None:
         """Acknowledge the jobs that have succeeded after their stream ended. The leases of the others expire."""
@@ -236,21 +303,27 @@ class Worker:
         self._handling[message] = task
         message._deadline = time.monotonic() + self._plan.time_limit
         try:
-            with self._tracer.trace_handler(self._plan.mailbox, message):
-                returned = self._handler(message)
-                if inspect.isawaitable(returned):
-                    await returned
+            with self._tracer.trace_handler(self._plan.mailbox, message), self.flask.surround_job():
+                async with Hook(self._plan.around(message)) if self._plan.around else nullcontext():
+                    await _complete(self._plan.handler(message))
         except BaseException as error:
             # Unless the worker is ending, a cancellation comes from what the handler awaits, and is a failure.
-            if isinstance(error, asyncio.CancelledError) and self._stopping.is_set():
+            if isinstance(error, asyncio.CancelledError) and self.stopping.is_set():
                 message._cancelled = True
-            elif not isinstance(error, Exception | asyncio.CancelledError):
-                self._raised = self._raised or error
-                self.stop()
+            elif isinstance(error, _jobs.ENDS_WORKER):
+                self._end_with(error)
             return self._judge.judge(message, error)
         finally:
             del self._handling[message]
         return self._judge.judge(message, None)
+
+
+async def _complete(returned: object) -> None:
+    """Await what a handler has returned. A coroutine that it returns in turn has not begun, so it is the job too."""
+    if inspect.isawaitable(returned):
+        returned = await returned
+    while inspect.iscoroutine(returned):
+        returned = await returned
 
 
 def _raise_ending(event: Document) -> None:
