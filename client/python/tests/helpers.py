@@ -137,6 +137,12 @@ def find_sidecars(directory):
     return {int(line.split()[0]): line for line in lines.splitlines() if f"--private {directory}/" in line}
 
 
+def freeze(pid):
+    """Stop a process, and wait for that. Its threads go on until one of them has taken the signal."""
+    os.kill(pid, signal.SIGSTOP)
+    eventually(lambda: subprocess.check_output(["ps", "-o", "stat=", "-p", str(pid)]).strip().startswith(b"T"))
+
+
 def kill_sidecar(directory):
     (pid,) = find_sidecars(directory)
     os.kill(pid, signal.SIGKILL)

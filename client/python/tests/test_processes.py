@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 import urllib3
-from helpers import PATIENCE, eventually, find_sidecars, is_empty, kill_sidecar
+from helpers import PATIENCE, eventually, find_sidecars, freeze, is_empty, kill_sidecar
 
 import sealmq
 
@@ -209,7 +209,7 @@ def test_a_send_of_unknown_outcome_is_repeated_only_with_a_key(connect, billing_
     with connect(billing_file, runtime_dir=programs.runtime_dir) as mq, ThreadPoolExecutor(1) as pool:
         mq.show_mailbox(box)
         (pid,) = find_sidecars(programs.runtime_dir)
-        os.kill(pid, signal.SIGSTOP)
+        freeze(pid)
         sending = pool.submit(mq.send, box, b"", idempotency_key=key)
         assert not wait([sending], 1).done
         kill_sidecar(programs.runtime_dir)

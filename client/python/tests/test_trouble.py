@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from helpers import PATIENCE, Blocking, eventually, find_sidecars, is_empty, kill_sidecar, working
+from helpers import PATIENCE, Blocking, eventually, find_sidecars, freeze, is_empty, kill_sidecar, working
 
 import sealmq
 import sealmq.aio
@@ -31,7 +31,7 @@ def test_a_frozen_process_keeps_only_the_jobs_that_were_written_to_it(programs, 
         import sealmq.aio
         def handle(m):
             os.write(1, m.body[:5] + b"\\n")
-        handlers = {f"{BOX}.{sys.argv[1]}.{name}": handle for name in ("busy", "idle")}
+        handlers = {f"{BOX}.{sys.argv[1]}.{name}": handle for name in ("busy", "idle.>")}
         if sys.argv[1] == "blocking":
             sealmq.connect().work_all(handlers, concurrency=8)
         asyncio.run(sealmq.aio.connect().work_all(handlers, concurrency=8))
@@ -39,13 +39,13 @@ def test_a_frozen_process_keeps_only_the_jobs_that_were_written_to_it(programs, 
     )
     frozen = {}
     for kind in ("blocking", "asyncio"):  # They share the wait.
-        busy, idle = (owner.ensure_mailbox(f"{box}.{kind}.{name}", lease=600).name for name in ("busy", "idle"))
+        busy, idle = (owner.ensure_mailbox(f"{box}.{kind}.{name}", lease=600).name for name in ("busy", "idle.a"))
         program = programs.run("app.py", kind)
         for mailbox in (busy, idle):
             owner.send(mailbox, "first")
             assert program.read() == "first"
             eventually(lambda mailbox=mailbox: is_empty(owner, mailbox))
-        program.send_signal(signal.SIGSTOP)
+        freeze(program.pid)
         owner.send_batch(busy, ["large" * 200_000] * 4)  # The first of them fills the socket.
         eventually(lambda busy=busy: owner.show_mailbox(busy).leased == 4)
         frozen[program] = busy, idle
@@ -173,7 +173,7 @@ def test_a_child_that_was_replaced_exits_and_leaves_the_directory(billing_file, 
     with sealmq.connect(billing_file, runtime_dir=programs.runtime_dir) as mq:
         (first,) = find_sidecars(programs.runtime_dir)
         (directory,) = Path(programs.runtime_dir).iterdir()
-        os.kill(first, signal.SIGSTOP)
+        freeze(first)
         empty(directory, first)
         mq.send(box, b"")
         os.kill(first, signal.SIGCONT)
@@ -185,7 +185,7 @@ def test_the_child_does_not_listen_in_a_directory_that_others_can_enter(billing_
     with sealmq.connect(billing_file, runtime_dir=programs.runtime_dir):
         (pid,) = find_sidecars(programs.runtime_dir)
         (directory,) = Path(programs.runtime_dir).iterdir()
-        os.kill(pid, signal.SIGSTOP)
+        freeze(pid)
         empty(directory, pid)
         directory.chmod(0o777)
         os.kill(pid, signal.SIGCONT)
@@ -219,7 +219,7 @@ def test_sends_need_not_wait_through_an_outage(sealmq_cluster):
 def test_a_send_with_a_timeout_does_not_wait_for_a_frozen_child(connect, billing_file, box, programs):
     with connect(billing_file, runtime_dir=programs.runtime_dir, timeout=600) as mq, ThreadPoolExecutor(2) as pool:
         (pid,) = find_sidecars(programs.runtime_dir)
-        os.kill(pid, signal.SIGSTOP)
+        freeze(pid)
         try:
             sends = [pool.submit(mq.send, box, body, timeout=0.1) for body in (b"", b"x" * 1_000_000)]
             errors = [sending.exception(PATIENCE) for sending in sends]

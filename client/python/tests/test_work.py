@@ -12,7 +12,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from helpers import PATIENCE, Blocking, eventually, find_sidecars, is_empty, kill_sidecar, working
+from helpers import PATIENCE, Blocking, eventually, find_sidecars, freeze, is_empty, kill_sidecar, working
 from opentelemetry import trace
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
@@ -199,7 +199,7 @@ def test_a_frozen_child_does_not_hold_up_a_stop(connect, billing_file, owner, bo
         rescue.start()
         with pytest.raises(sealmq.UnavailableError), working(mq, box, lambda m: started.set(), grace=0):
             assert started.wait(PATIENCE)
-            os.kill(pid, signal.SIGSTOP)
+            freeze(pid)
         assert rescue.is_alive()
         rescue.cancel()
         os.kill(pid, signal.SIGCONT)
