@@ -79,7 +79,7 @@ func (r javaReader) checkRefusedStarts(t *testing.T) {
 	// The worker's service could create its missing queue, but Spring must not ask for that.
 	r.prints(t, "sh", "sealmq --context billing.creds mailbox rm billing.orders --yes")
 	r.fails(t, "sh run.sh billing worker", "QueueDoesNotExistException")
-	r.prints(t, "sh", "sealmq --context billing.creds mailbox create billing.orders")
+	r.prints(t, "sh", "sealmq --context billing.creds mailbox create billing.orders --set failures=1000000")
 }
 
 // connectDatabase creates the database that the page names, and sets the page's variables.
@@ -117,7 +117,7 @@ func (r javaReader) followOutbox(t *testing.T) {
 	r.awaitEmpty(t, queue)
 
 	// The listener fails after it has written its inbox row. Only if that is rolled back can a retry charge the order.
-	r.operate(t, "mailbox set "+queue+" lease=3s backoff-max=1s failures=1000")
+	r.operate(t, "mailbox set "+queue+" lease=3s")
 	query("ALTER TABLE charges ADD CONSTRAINT closed CHECK (false) NOT VALID")
 	r.prints(t, "sh", strings.Replace(again, "order-2", "order-3", 1))
 	listener.await(t, `violates check constraint "closed"`)

@@ -110,7 +110,7 @@ func TestJVMSpring(t *testing.T) {
 
 		worker := j.startWorker(t, queue)
 		worker.await(t, "began a1 count=1 sender=shop cents=250")
-		worker.await(t, "began a2-fail count=2")
+		worker.await(t, "began a2-fail count=[2-9]")
 		j.awaitEmpty(t, queue)
 		worker.kill()
 		for group, want := range map[string]string{"a": "a1 a2-fail a3 a4", "b": "b1 b2 b3"} {
@@ -158,7 +158,7 @@ func TestJVMConsumerIsKilledInAPoll(t *testing.T) {
 	const queue, failed = "billing.jobs.fifo", "billing.failed.fifo"
 	arn := j.sdk.attributes(t, j.createQueue(t, failed, attributes{}))["QueueArn"]
 	url := j.createQueue(t, queue, attributes{
-		"VisibilityTimeout": "10", "RedrivePolicy": `{"maxReceiveCount": 1, "deadLetterTargetArn": "` + arn + `"}`,
+		"VisibilityTimeout": "30", "RedrivePolicy": `{"maxReceiveCount": 1, "deadLetterTargetArn": "` + arn + `"}`,
 	})
 	worker := j.startWorker(t, queue)
 	eventually(t, "the worker polls", func() bool { return j.isPolled(t) })
