@@ -22,7 +22,7 @@ RACE = -race -tags pebblegozstd $(foreach p,crypto/internal github.com/klauspost
 # A test's folder says when it runs; docs/internals/testing.md has the table. A folder that is not named here is in FULL.
 PACKAGES = $(patsubst github.com/sealmq/sealmq/%,./%,$(shell $(GO) list -e ./...))
 TOOLS = $(filter %/toolstest,$(PACKAGES))
-DATABASE = ./outbox% ./cmd/sealmq/outboxtest ./test/pipeline%
+DATABASE = ./outbox% ./cmd/sealmq/outboxtest ./test/pipeline% ./test/frameworks
 SMOKE = ./cmd/sealmq/smoketest
 CORE = ./broker% ./client ./client/admin ./client/internal/% ./envelope ./internal/% ./manage/% ./raftlog% ./storage% ./wire%
 # The slowest packages start first, so that they do not run alone at the end.
@@ -78,6 +78,11 @@ NEWEST_PYTHON_ENV = $(CACHE)/newest-python-$(firstword $(shell cksum client/pyth
 # The pipeline test has its own Node.js and Python, with the drivers for PostgreSQL.
 PIPELINE = test/pipeline
 PIPELINE_ENV = $(CACHE)/pipeline-$(firstword $(shell cksum $(PIPELINE)/packages.txt))
+
+# So do the tests of the guide for Python's web frameworks.
+FRAMEWORKS = test/frameworks
+FRAMEWORKS_ENV = $(CACHE)/frameworks-$(firstword $(shell cksum $(FRAMEWORKS)/packages.txt))
+FRAMEWORKS_VENV = $(CURDIR)/bin/frameworks-venv
 
 STORES_LIST = cmd/sealmq/toolstest/testdata/stores.txt
 STORES_ENV = $(CACHE)/stores-$(firstword $(shell cksum $(STORES_LIST)))
@@ -174,9 +179,12 @@ test-js: client/typescript/node_modules/.package-lock.json ## the Node.js client
 python-tools:
 	@$(call conda,$(PACKAGE_ENV),client/python/packages.txt)
 
+# $(call venv,ENV,DIR) makes a virtual environment in DIR, with the packages of ENV and a wheel of this tree.
+venv = '$1/bin/python' -m venv --clear --system-site-packages --without-pip '$2' && \
+  SEALMQ_WHEEL_PROGRAM='$(CURDIR)/bin/sealmq' '$2/bin/python' -m pip install --quiet --no-index --no-build-isolation ./client/python
+
 python-package: build python-tools
-	'$(PACKAGE_ENV)/bin/python' -m venv --clear --system-site-packages --without-pip '$(VENV)'
-	SEALMQ_WHEEL_PROGRAM='$(CURDIR)/bin/sealmq' '$(VENV)/bin/python' -m pip install --quiet --no-index --no-build-isolation ./client/python
+	$(call venv,$(PACKAGE_ENV),$(VENV))
 
 test-python: python-package ## the Python package as an installed wheel, and its linters; needs micromamba; RUN= for some tests
 	cd client/python && '$(PACKAGE_ENV)/bin/ruff' check --no-cache && '$(PACKAGE_ENV)/bin/ruff' format --no-cache --diff
@@ -192,6 +200,12 @@ test-pip: build python-tools ## pip install from the wheel and from Git, with th
 	@$(if $(findstring oldest,$(RUN)),,$(call conda,$(NEWEST_PYTHON_ENV),client/python/installtests/packages.txt))
 	cd client/python && NEWEST_PYTHON='$(NEWEST_PYTHON_ENV)/bin/python' '$(PACKAGE_ENV)/bin/python' -I -B -m pytest -q -rP \
 	  -p no:cacheprovider -o faulthandler_timeout=900 -o faulthandler_exit_on_timeout=true installtests $(if $(RUN),-k '$(RUN)')
+
+test-frameworks: build ## the code of the guide for Django, Flask and FastAPI; needs PostgreSQL and micromamba; RUN= for one, such as Flask
+	@$(call conda,$(FRAMEWORKS_ENV),$(FRAMEWORKS)/packages.txt)
+	$(call venv,$(FRAMEWORKS_ENV),$(FRAMEWORKS_VENV))
+	cd $(FRAMEWORKS) && '$(FRAMEWORKS_ENV)/bin/ruff' check --no-cache && '$(FRAMEWORKS_ENV)/bin/ruff' format --no-cache --diff
+	$(TEST) -count=1 -v -run 'TestGuide/$(RUN)' ./$(FRAMEWORKS) -python '$(FRAMEWORKS_VENV)/bin/python'
 
 bench-python: python-package client/typescript/node_modules/.package-lock.json ## the Python package beside boto3 and the Node.js client, in about ten minutes
 	cd client/typescript && npx tsc
@@ -371,5 +385,5 @@ fuzz: ## every fuzz target for ten seconds on one CPU; FUZZTIME= for another tim
 	  xargs -n 2 -P "$$(getconf _NPROCESSORS_ONLN)" sh -c \
 	  '$(GO) test -vet=off -run "^$$" -fuzz "^$$1$$" -fuzztime $(FUZZTIME) -parallel 1 "$$0" || { echo "$$1 has failed" >&2; exit 1; }'
 
-.PHONY: help ci release-check lint test-repo build packages test-packages vulns demo test test-race test-full test-tools test-outbox test-pipeline pipeline-tools test-js python-tools python-package test-python test-guides test-pip bench-python conformance lies lies-planted interop interop-python test-java docs chart test-deploy browser check promises claims bench bench-peers bench-readme generate prove prove-sample sim sim-years sim-exact sim-planted stores soak fuzz
+.PHONY: help ci release-check lint test-repo build packages test-packages vulns demo test test-race test-full test-tools test-outbox test-pipeline pipeline-tools test-js python-tools python-package test-python test-guides test-pip test-frameworks bench-python conformance lies lies-planted interop interop-python test-java docs chart test-deploy browser check promises claims bench bench-peers bench-readme generate prove prove-sample sim sim-years sim-exact sim-planted stores soak fuzz
 .DEFAULT_GOAL := help

@@ -14,20 +14,21 @@ import (
 // unscripted names the blocks that no script selects, by their page and a text in them. An empty text stands for all
 // blocks of the page. The comments say what runs them instead, with the exceptions in docs/internals/testing.md.
 var unscripted = map[string][]string{
-	"start/java.md":           {""},                                                    // make test-java
-	"start/nodejs.md":         {""},                                                    // make test-js
-	"start/python.md":         {""},                                                    // make test-python
-	"guides/http.md":          {""},                                                    // sidecar/rest/toolstest
-	"guides/migrating.md":     {""},                                                    // make interop
-	"guides/outbox.md":        {""},                                                    // make test-outbox
-	"guides/webhooks.md":      {"mailbox create"},                                      // make interop
-	"operating/console.md":    {"dev --web", "systemctl enable", "docker run"},         // toolstest
-	"operating/deploy.md":     {""},                                                    // toolstest
-	"operating/install.md":    {""},                                                    // tools/release
-	"operating/keys.md":       {"--credential", "credstore"},                           // toolstest
-	"operating/kubernetes.md": {""},                                                    // make test-deploy
-	"operating/nodes.md":      {"--node-env"},                                          // make test-deploy
-	"operating/sidecar.md":    {"service add", "umask", "systemctl enable", "kubectl"}, // TestSidecarDeployment
+	"start/java.md":               {""},                                                    // make test-java
+	"start/nodejs.md":             {""},                                                    // make test-js
+	"start/python.md":             {""},                                                    // make test-python
+	"guides/http.md":              {""},                                                    // sidecar/rest/toolstest
+	"guides/migrating.md":         {""},                                                    // make interop
+	"guides/outbox.md":            {""},                                                    // make test-outbox
+	"guides/python-frameworks.md": {""},                                                    // make test-frameworks
+	"guides/webhooks.md":          {"mailbox create"},                                      // make interop
+	"operating/console.md":        {"dev --web", "systemctl enable", "docker run"},         // toolstest
+	"operating/deploy.md":         {""},                                                    // toolstest
+	"operating/install.md":        {""},                                                    // tools/release
+	"operating/keys.md":           {"--credential", "credstore"},                           // toolstest
+	"operating/kubernetes.md":     {""},                                                    // make test-deploy
+	"operating/nodes.md":          {"--node-env"},                                          // make test-deploy
+	"operating/sidecar.md":        {"service add", "umask", "systemctl enable", "kubectl"}, // TestSidecarDeployment
 }
 
 // TestDocumentsRun checks that every sh and console block of the task pages is selected with "printed". A page's blocks

@@ -1,0 +1,33 @@
+// Package frameworks runs the code of docs/guides/python-frameworks.md with Django, Flask, FastAPI and PostgreSQL.
+// The tests are in test_guide.py, and this file gives them their database server. Run them with make test-frameworks.
+package frameworks
+
+import (
+	"flag"
+	"os"
+	"os/exec"
+	"testing"
+
+	"github.com/sealmq/sealmq/test/testkit"
+	"github.com/sealmq/sealmq/test/testkit/pgtest"
+)
+
+var pythonFlag = flag.String("python", "", "the absolute path of a Python that has the package and packages.txt")
+
+func TestGuide(t *testing.T) {
+	if *pythonFlag == "" {
+		testkit.CannotRun(t, "this test needs the Python that make test-frameworks installs")
+	}
+	server := pgtest.Start(t)
+	for _, framework := range []string{"Django", "Flask", "FastAPI"} {
+		t.Run(framework, func(t *testing.T) {
+			t.Parallel()
+			pytest := exec.CommandContext(t.Context(), *pythonFlag, "-m", "pytest", "-q", "-p", "no:cacheprovider",
+				"--basetemp", t.TempDir(), "test_guide.py")
+			pytest.Env = append(os.Environ(), "FRAMEWORK="+framework, "POSTGRES_URL="+server.CreateDatabase(t))
+			if output, err := pytest.CombinedOutput(); err != nil {
+				t.Errorf("%v\n%s", err, output)
+			}
+		})
+	}
+}

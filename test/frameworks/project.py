@@ -1,0 +1,93 @@
+"""A reader's project: the files of the guide, and those that it assumes."""
+
+import re
+import shutil
+import socket
+import subprocess
+import sys
+import sysconfig
+import urllib.error
+import urllib.request
+from pathlib import Path
+
+from helpers import PATIENCE, Program
+
+HERE = Path(__file__).parent
+GUIDE = (HERE / "../../docs/guides/python-frameworks.md").read_text()
+SECTIONS = dict(re.findall(r"^## (.*?)\n(.*?)(?=^## |\Z)", GUIDE, re.M | re.S))
+
+GUNICORN = "python -m gunicorn --preload --workers 2 --bind fd://{} wsgi"
+# Each has the folder with the assumed files, the command that creates their tables, and that of the web server.
+FRAMEWORKS = {
+    "Django": ("django", "python manage.py migrate", GUNICORN),
+    "Flask": ("sqlalchemy", "python models.py", GUNICORN),
+    "FastAPI": ("sqlalchemy", "python models.py", "python -m uvicorn --no-access-log --fd {} app:app"),
+}
+
+
+def read_commands(section):
+    (block,) = re.findall(r"^```sh\n(.*?)^```", SECTIONS[section], re.M | re.S)
+    return block.splitlines()
+
+
+def read_files(section):
+    files = dict(re.findall(r"`(\S+\.py)`:\n\n```python\n(.*?)^```", SECTIONS[section], re.M | re.S))
+    assert len(files) == SECTIONS[section].count("```python"), "a block has no file name"
+    return files
+
+
+class Project:
+    def __init__(self, framework, directory, database_url):
+        folder, self.migrate, self._server = FRAMEWORKS[framework]
+        self.directory = directory
+        self._started = []
+        self._environment = {
+            "PATH": f"{Path(sys.executable).parent}:{sys.base_prefix}/bin",
+            "PYTHONPATH": sysconfig.get_path("purelib"),  # The program flask belongs to the base environment.
+            "HOME": str(directory),
+            "SEALMQ_DATABASE": database_url,
+            "DATABASE_URL": re.sub(r"^\w+", "postgresql+psycopg", database_url),
+        }
+        if framework == "Django":
+            self._environment["DJANGO_SETTINGS_MODULE"] = "settings"
+        shutil.copytree(HERE / "projects" / folder, directory, dirs_exist_ok=True)
+        for name, source in (read_files("Set up") | read_files(framework)).items():
+            (directory / name).parent.mkdir(parents=True, exist_ok=True)
+            (directory / name).write_text(source)
+
+    def run(self, command):
+        """Run a line as a shell would, which remembers an export."""
+        if exported := re.fullmatch(r"export (\w+)=(\S+)", command):
+            self._environment[exported[1]] = exported[2]
+        else:
+            subprocess.run(command, shell=True, cwd=self.directory, env=self._environment, check=True)
+
+    def start(self, name, command, **options):
+        with open(self.directory / f"{name}.log", "a") as log:
+            options |= {"cwd": self.directory, "env": self._environment, "stderr": log}
+            self._started.append(Program(["/bin/sh", "-c", f"exec {command}"], **options))
+        return self._started[-1]
+
+    def read_log(self, name):
+        return (self.directory / f"{name}.log").read_text()
+
+    def start_web_server(self):
+        with socket.create_server(("127.0.0.1", 0)) as listener:
+            self._url = f"http://127.0.0.1:{listener.getsockname()[1]}"
+            self.start("web", self._server.format(listener.fileno()), pass_fds=[listener.fileno()])
+
+    def post(self, path, limit=PATIENCE):
+        """Return the status of the answer."""
+        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        try:
+            with opener.open(self._url + path, b"", limit) as answer:
+                return answer.status
+        except urllib.error.HTTPError as error:
+            return error.code
+
+    def close(self):
+        for program in self._started:
+            program.kill_group()
+            program.wait()
+        for log in self.directory.glob("*.log"):  # pytest shows this after a failure.
+            print(f"--- {log.name}\n{log.read_text()[-5000:]}")
