@@ -91,7 +91,8 @@ class Upload:
                 raise make_argument_error("the file has shrunk while it was sent")
         except Exception as error:
             self.failure = error
-            raise
+            # urllib3 would take a BrokenPipeError for its own, and wait for an answer.
+            raise RuntimeError("the source of the body has failed") from error
 
     def _read_file(self) -> object:
         with self._reading:

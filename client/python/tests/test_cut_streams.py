@@ -101,7 +101,7 @@ class BrokenFile(io.RawIOBase):
 
 
 # The libraries treat an error of the connection in their own way, even if the body has raised it.
-@pytest.mark.parametrize("kind", [ValueError, OSError, ConnectionResetError, TimeoutError])
+@pytest.mark.parametrize("kind", [ValueError, OSError, ConnectionResetError, BrokenPipeError, TimeoutError])
 @pytest.mark.parametrize("make_body", [break_iterator, BrokenFile])
 def test_a_source_that_raises_stores_no_half(shop, owner, box, make_body, kind):
     with pytest.raises(kind, match="the source broke"):
