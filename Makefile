@@ -207,9 +207,9 @@ test-frameworks: build ## the code of the guide for Django, Flask and FastAPI; n
 	cd $(FRAMEWORKS) && '$(FRAMEWORKS_ENV)/bin/ruff' check --no-cache && '$(FRAMEWORKS_ENV)/bin/ruff' format --no-cache --diff
 	$(TEST) -count=1 -v -run 'TestGuide/$(RUN)' ./$(FRAMEWORKS) -python '$(FRAMEWORKS_VENV)/bin/python'
 
-bench-python: python-package client/typescript/node_modules/.package-lock.json ## the Python package beside boto3 and the Node.js client, in about ten minutes
+bench-python: python-package client/typescript/node_modules/.package-lock.json ## the Python package beside boto3 and the Node.js client, in about ten minutes; AGAINST= a Python with another version
 	cd client/typescript && npx tsc
-	'$(VENV)/bin/python' client/python/bench/compare.py
+	'$(VENV)/bin/python' client/python/bench/compare.py $(if $(AGAINST),--against '$(AGAINST)')
 
 conformance: python-package client/typescript/node_modules/.package-lock.json ## one suite against the Go, Node.js and Python clients and the sidecar; DRIVER= adds a client; RUN= for some cases
 	cd client/typescript && npx tsc

@@ -3,7 +3,7 @@ package client
 import "context"
 
 // PauseOn pauses the call when states delivers true, and resumes it with false. It is for handlers that pass their
-// messages on to something that can stop answering. Each call needs a channel of its own, which it reads until it stops.
+// messages on to something that can stop answering. Each call needs a channel of its own, and reads it until it stops.
 //
 // A paused call takes no messages, and releases those that no handler has begun, without counting an attempt. Running
 // handlers continue, and keep their leases.

@@ -1,17 +1,19 @@
 """Compares the Python package with boto3 through a sidecar, and with the Node.js client: make bench-python.
 
 It starts three nodes with four mail groups and enforced names, and two services with credentials files. In each round,
-every client runs every load once, in a new process.
+every client runs every load once, in a new process. With --against, it compares two versions of the package instead.
 """
 
 import argparse
 import contextlib
 import os
+import socket
 import statistics
 import subprocess
 import sys
 import tempfile
 import time
+import urllib.request
 from collections import defaultdict
 from collections.abc import Iterator
 from pathlib import Path
@@ -28,6 +30,14 @@ CLIENTS = {
 }
 # Each load has its kind, its concurrency and its number of messages.
 LOADS = [("send", 1, 1000), ("send", 16, 4000), ("work", 8, 20000)]
+WEB_APPLICATION = """
+import sealmq
+mq = sealmq.connect()
+def app(environ, start_response):
+    mq.send("billing.bench", b"x" * 1024)
+    start_response("200 OK", [])
+    return []
+"""
 
 
 def run_command(directory: str, *arguments: str) -> None:
@@ -62,14 +72,14 @@ def describe(values: list[float], form: str) -> str:
     return f"{statistics.median(values):{form}} ({min(values):{form}} to {max(values):{form}})"
 
 
-def compare_rates(directory: str, rounds: int) -> None:
+def compare_rates(directory: str, rounds: int, clients: dict[str, list[str]]) -> None:
     billing, shop = f"{directory}/billing.creds", f"{directory}/shop.creds"
     with sealmq.connect(billing) as owner, sealmq.connect(shop) as sender:
         mailbox = owner.ensure_mailbox("billing.bench").name
         for kind, concurrency, count in LOADS:
             rates = defaultdict(list)
             for _ in range(rounds):
-                for name, command in CLIENTS.items():
+                for name, command in clients.items():
                     if kind == "work":
                         sender.send_batch(mailbox, [b"x" * 1024] * count)
                     credentials = billing if kind == "work" else shop
@@ -81,10 +91,10 @@ def compare_rates(directory: str, rounds: int) -> None:
             for name, own in rates.items():
                 ratios = [
                     f"{describe([a / b for a, b in zip(own, rates[other], strict=True)], '.2f')} x {other}"
-                    for other in ("boto3", "Node.js")
-                    if name.startswith("sealmq")
+                    for other in ("boto3", "Node.js", f"other {name}")
+                    if name.startswith("sealmq") and other in rates
                 ]
-                print(f"  {name:11} {describe(own, ',.0f'):28}", *ratios, sep="  ", flush=True)
+                print(f"  {name:16} {describe(own, ',.0f'):28}", *ratios, sep="  ", flush=True)
 
 
 def measure_start_and_memory(directory: str, rounds: int) -> None:
@@ -97,14 +107,59 @@ def measure_start_and_memory(directory: str, rounds: int) -> None:
             print(f"{name}: {peak:.0f} MiB at the peaks of both processes, to send and receive 1 GiB", flush=True)
 
 
+def read_memory(pid: int) -> float:
+    """Return the proportional set size of a process and its descendants, in MiB."""
+    lines = Path(f"/proc/{pid}/smaps_rollup").read_text().splitlines()
+    own = next(int(line.split()[1]) for line in lines if line.startswith("Pss:")) / 1024
+    children = [child for path in Path(f"/proc/{pid}/task").glob("*/children") for child in path.read_text().split()]
+    return own + sum(read_memory(int(child)) for child in children)
+
+
+def measure_gunicorn(directory: str, name: str, python: str) -> None:
+    """Print the memory of a gunicorn with eight workers and its children, after 400 requests that send."""
+    Path(directory, "app.py").write_text(WEB_APPLICATION)
+    environment = {"SEALMQ_CONTEXT": "shop.creds"}
+    for flags in ([], ["--preload"]):
+        with socket.create_server(("127.0.0.1", 0)) as listener:
+            fd, url = listener.fileno(), f"http://127.0.0.1:{listener.getsockname()[1]}/"
+            command = [
+                python,
+                "-m",
+                "gunicorn",
+                "--workers=8",
+                f"--bind=fd://{fd}",
+                "--log-level=error",
+                *flags,
+                "app:app",
+            ]
+            with subprocess.Popen(command, cwd=directory, env=environment, pass_fds=[fd]) as server:
+                try:
+                    time.sleep(5)
+                    for _ in range(400):
+                        urllib.request.build_opener(urllib.request.ProxyHandler({})).open(url, timeout=60).close()
+                    print(f"{name}: {read_memory(server.pid):.0f} MiB for gunicorn --workers=8", *flags, flush=True)
+                finally:
+                    server.terminate()
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--port", type=int, default=17420, help="the first port of the cluster")
+    parser.add_argument("--against", metavar="PYTHON", help="a Python that has another version of the package")
     options = parser.parse_args()
+    clients, pythons = CLIENTS, {"sealmq": sys.executable}
+    if options.against:
+        own = {name: command for name, command in CLIENTS.items() if name.startswith("sealmq")}
+        clients = own | {f"other {name}": [options.against, *command[1:]] for name, command in own.items()}
+        pythons["other sealmq"] = options.against
     with start_cluster(options.port) as directory:
-        compare_rates(directory, options.rounds)
-        measure_start_and_memory(directory, options.rounds)
+        compare_rates(directory, options.rounds, clients)
+        if not options.against:
+            measure_start_and_memory(directory, options.rounds)
+        if sys.platform == "linux":
+            for name, python in pythons.items():
+                measure_gunicorn(directory, name, python)
 
 
 if __name__ == "__main__":
