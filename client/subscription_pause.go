@@ -2,11 +2,12 @@ package client
 
 import "context"
 
-// PauseOn pauses the call when states delivers true, and resumes it with false. It is for handlers that pass their
-// messages on to something that can stop answering. Each call needs a channel of its own, and reads it until it stops.
+// PauseOn pauses the call when states delivers true, and resumes it with false or when the channel is closed. It is
+// for handlers that pass their messages on to something that can stop answering. Each call needs a channel of its own,
+// and reads it until it stops.
 //
 // A paused call takes no messages, and releases those that no handler has begun, without counting an attempt. Running
-// handlers continue, and keep their leases.
+// handlers continue and keep their leases, and so does a batch that is being gathered.
 func PauseOn(states <-chan bool) SubscribeOption {
 	return subscribeFunc(func(o *subscribeOptions) { o.pauses = states })
 }
@@ -16,10 +17,10 @@ func (s *subscription) followPauses() {
 	for {
 		select {
 		case paused, open := <-s.opts.pauses:
+			s.setPaused(paused)
 			if !open {
 				return
 			}
-			s.setPaused(paused)
 		case <-s.running.Done():
 			return
 		}

@@ -26,7 +26,7 @@ func TestPausedWorkerKeepsOnlyItsRunningJob(t *testing.T) {
 		time.Sleep(time.Hour)
 		w.expect(1, stateAcked, 1, 0)
 		w.expect(4, stateReady, 0, 0)
-		pauses <- false
+		close(pauses)
 		time.Sleep(time.Second)
 		for seq := range uint64(4) {
 			w.expect(seq+1, stateAcked, 1, 0)

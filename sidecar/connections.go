@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// evictIdleAfter is how long a connection must have been idle before it gives way to a new one. A client is unlikely to
-// send a request on it at that moment, whose outcome would be unknown.
-const evictIdleAfter = time.Second
+// evictIdleAfter is how long a connection must have been idle before it gives way to a new one. A request that crosses
+// the closing has an unknown outcome, so the Python package stops using a connection well before that.
+const evictIdleAfter = 5 * time.Second
 
 // limitedListener serves a connection only while fewer than the maximum are open. The others wait, and idle connections
 // make room for them.
@@ -34,7 +34,7 @@ func (l *limitedListener) Accept() (net.Conn, error) {
 		select {
 		case l.places <- struct{}{}:
 			return conn, nil
-		case <-time.After(evictIdleAfter / 4):
+		case <-time.After(evictIdleAfter / 20):
 		case <-l.closed:
 			conn.Close()
 			return nil, net.ErrClosed

@@ -245,6 +245,9 @@ func (e *explanation) adviseReceiver() string {
 	}
 	next := fmt.Sprintf("start the service %q, which owns the mailbox. To list the messages: sealmq peek %s",
 		e.Shown.Owner, e.Name)
+	if e.Leased > 0 {
+		next += ". If the service runs, it may be frozen: a worker whose heartbeats have stopped keeps its leases"
+	}
 	if e.Shown.NextSeq == e.Ready+1 {
 		next += fmt.Sprintf(". If %q only sends, no other service can ever open these messages. Let the receiver "+
 			"create the mailbox instead. First delete it with its messages: sealmq mailbox rm %s",

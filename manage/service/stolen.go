@@ -84,7 +84,7 @@ func (t *stolenKeyReplacement) checkFile(ctx context.Context) (err error) {
 		return fail.Usage("--stolen is for services. Block %s, and then use --new-key", t.issued.Name.Principal())
 	}
 	if err := t.probeSigningKeys(t.ca, true); err != nil {
-		return fail.Advise(err, "%s. The service is not blocked yet, which needs no key: sealmq block %s",
+		return fail.Advise(err, "%s. You can shut out the service and the thief without a key: sealmq block %s",
 			strings.TrimSuffix(fail.Explain(err).Hint, "."), shell.Quote(t.issued.Name.Principal()))
 	}
 	if err := t.readKeys(t.issued.Name.ID); err != nil {

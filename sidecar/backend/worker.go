@@ -95,8 +95,8 @@ func (w *Worker) passJob(ctx context.Context, m *client.Message) error {
 	handle = w.b.PresentHandle(handle)
 	result := w.addJob(handle, m)
 	defer w.removeJob(handle)
-	if !w.offerJob(Notice{Handle: handle, Message: m}) {
-		return client.NackWith(nil, client.Release())
+	if !w.offerJob(ctx, Notice{Handle: handle, Message: m}) {
+		return w.releaseUnwritten(ctx, m)
 	}
 	w.b.metrics.received.Inc()
 	for cancelled := ctx.Done(); ; {
@@ -137,15 +137,27 @@ func (w *Worker) isGone() bool {
 	}
 }
 
-// offerJob waits until the stream takes a job, and reports false if the application has gone or fallen silent first.
-func (w *Worker) offerJob(n Notice) bool {
+// offerJob waits until the stream takes a job, and reports false if the job or the application gives up first.
+func (w *Worker) offerJob(ctx context.Context, n Notice) bool {
 	select {
 	case w.offers <- n:
 		return true
 	case <-w.awaitSilence():
 	case <-w.gone:
+	case <-ctx.Done():
 	}
 	return false
+}
+
+// releaseUnwritten returns a message that the application has not seen. Unlike a handler's result, a nack does not
+// become a failure after the time limit.
+func (w *Worker) releaseUnwritten(ctx context.Context, m *client.Message) error {
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		settling, cancel := w.b.limitSettling(context.WithoutCancel(ctx))
+		defer cancel()
+		_ = m.Nack(settling, client.Release()) // The client repeats a nack that has no answer.
+	}
+	return client.NackWith(nil, client.Release())
 }
 
 func (w *Worker) cancelJob(n Notice) {

@@ -199,7 +199,8 @@ class Client:
         long as the handler runs.
 
         Each job has its own copy of the caller's context variables. In a Flask application context, jobs that can
-        overlap each get a new one, whose teardown precedes the ack.
+        overlap each get a new one, whose teardown precedes the ack. A single handler keeps the caller's, so it must end
+        its database transaction in every case.
 
         After `time_limit`, `message.cancelled` is true, and an exception is a failure whose last error names the limit.
         Python cannot interrupt a thread. If the handler still runs after `grace`, its message fails, and the worker
@@ -237,7 +238,12 @@ class Client:
     def receive(
         self, mailbox: str, *, max_messages: int = 1, wait: Duration = 0, **options: Unpack[ReceiveOptions]
     ) -> list[Message]:
-        """Lease up to 100 messages of a mailbox or a pattern. The list is empty if none arrives within `wait`."""
+        """Lease messages of a mailbox or a pattern.
+
+        Args:
+            max_messages: How many messages to return at most, up to 100.
+            wait: How long to wait for the first. The list is empty if none arrives.
+        """
         deadline = time.monotonic() + to_seconds("wait", wait)
         while True:
             found = self._transport.perform(_calls.receive(mailbox, max_messages, deadline - time.monotonic(), options))
@@ -286,7 +292,8 @@ class Client:
         self._transport.perform(_calls.delete_mailbox(mailbox))
 
     def peek(self, mailbox: str, *, states: Iterable[State] | None = None) -> Iterator[StoredMessage]:
-        """List messages without leasing them."""
+        """List messages without leasing them. `states` can be "ready", "leased", "delayed", "waiting", "dead" or
+        "retained"."""
         wanted = _calls.list_states(states)
         page, after = self._transport.perform(_calls.peek(mailbox, wanted, None))
         yield from page

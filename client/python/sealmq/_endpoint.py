@@ -24,6 +24,9 @@ _TOKEN = "SEALMQ_SIDECAR_TOKEN"
 REPEAT_AFTER = 0.2
 """The pause before a request is repeated. A sidecar that is dying may accept a connection for a moment."""
 
+REUSE_WITHIN = 2.0
+"""For how long an idle connection to the child is used again. After five seconds, it may be closed to make room."""
+
 _ANSWER_MARGIN = 1.0
 """How long the sidecar has for its answer after a call's own timeout."""
 _DEFAULT_TIMEOUT = 30.0

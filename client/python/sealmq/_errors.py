@@ -104,7 +104,7 @@ class NeverAgain(Exception):
 
 def unwrap_verdict(error: BaseException) -> BaseException:
     """Return the NeverAgain or the longest NotNow of an exception group that has nothing else, as from a TaskGroup."""
-    if not hasattr(error, "subgroup"):  # Python 3.10 has groups only as a library.
+    if not hasattr(type(error), "subgroup"):  # Python 3.10 has groups only as a library.
         return error
     parts = [unwrap_verdict(part) for part in getattr(error, "exceptions", ())]
     finals = [part for part in parts if isinstance(part, NeverAgain)]

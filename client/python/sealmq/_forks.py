@@ -19,8 +19,24 @@ def keep_from_forks(connection: _Socket) -> None:
     _private.add(connection)
 
 
-def exit_fork(error: BaseException | None) -> NoReturn:
-    """End a fork that has left the handler which made it. It would otherwise go on as a copy of the worker."""
+class ForkExit:
+    """Ends a fork that leaves the block. It must neither run the parent's cleanup nor go on as a copy of the worker."""
+
+    def __init__(self) -> None:
+        self._pid = os.getpid()
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, kind: object, error: BaseException | None, stack: object) -> None:
+        self.check(error)
+
+    def check(self, error: BaseException | None) -> None:
+        if os.getpid() != self._pid:
+            _exit_fork(error)
+
+
+def _exit_fork(error: BaseException | None) -> NoReturn:
     status = (error.code if isinstance(error, SystemExit) else error) or 0
     try:
         if error and not isinstance(status, int):

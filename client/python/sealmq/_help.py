@@ -5,7 +5,6 @@ from __future__ import annotations
 import inspect
 import re
 import sys
-import textwrap
 from collections.abc import Callable
 from typing import Any, TypeVar
 
@@ -27,20 +26,17 @@ def list_options(subject: C) -> C:
 
 
 def describe_like(model: type) -> Callable[[C], C]:
-    """Give each method of an asyncio class the docstring of the blocking one, and then its own."""
+    """Give the methods of an asyncio class that have no docstring that of the blocking one."""
 
     def describe(subject: C) -> C:
         for name, function in vars(subject).items():
-            if inspect.isfunction(function) and name in vars(model):
-                texts = [inspect.cleandoc(f.__doc__) for f in (vars(model)[name], function) if f.__doc__]
-                function.__doc__ = "\n\nWith asyncio:\n".join([*texts[:1], *(_indent(text) for text in texts[1:])])
+            if inspect.isfunction(function) and function.__doc__:
+                list_options(function)
+            elif inspect.isfunction(function) and name in vars(model):
+                function.__doc__ = vars(model)[name].__doc__
         return subject
 
     return describe
-
-
-def _indent(text: str) -> str:
-    return textwrap.indent(text, "    ")
 
 
 def _describe_keys(options: Any) -> str:

@@ -10,11 +10,11 @@ import inspect
 import json
 import logging
 import math
-import os
 import threading
 import time
 import traceback
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
@@ -28,7 +28,7 @@ from ._errors import (
     parse_problem,
     unwrap_verdict,
 )
-from ._forks import exit_fork
+from ._forks import ForkExit
 from ._models import Delivery, Document
 from ._options import Handler, WorkOptions, check_names, encode_fields, to_seconds
 from ._scopes import MisuseError
@@ -201,14 +201,13 @@ class Judge:
     """Turns the end of a handler into the result of its job, and reports failures."""
 
     def __init__(self) -> None:
-        self._pid = os.getpid()
+        self.fork_exit = ForkExit()
         self._lock = threading.Lock()
         self._next_report = 0.0
         self._unreported = 0
 
     def judge(self, message: Delivery, error: BaseException | None) -> Document:
-        if os.getpid() != self._pid:
-            exit_fork(error)
+        self.fork_exit.check(error)  # A hook can fork too.
         if error is None and message._has_failed_nack:
             error = RuntimeError("the handler has returned after its nack had failed")
         if error is None:
@@ -221,7 +220,8 @@ class Judge:
         has_given_up = message.cancelled and not message._is_overdue and not is_final
         if has_given_up or isinstance(error, KeyboardInterrupt | MisuseError):
             return make_interrupted_result(message)
-        self._report_failure(message, error, is_final or message.last_try)
+        with suppress(Exception):  # An odd exception can break its own formatting, and the job still needs a result.
+            self._report_failure(message, error, is_final or message.last_try)
         verdict = "never_again" if is_final else "failed"
         return {"handle": message.handle, "verdict": verdict, "reason": shorten_reason(_describe(error))}
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import io
+import math
 import os
 import socket
 import time
@@ -14,13 +15,15 @@ from urllib3.connection import HTTPConnection
 from urllib3.exceptions import ConnectTimeoutError, HTTPError, NewConnectionError, ReadTimeoutError
 
 from ._calls import Call, read_failure
-from ._endpoint import REPEAT_AFTER, Endpoint, explain_broken, explain_unreachable, keep_doubt, may_repeat
+from ._endpoint import REPEAT_AFTER, REUSE_WITHIN, Endpoint, explain_broken, explain_unreachable, keep_doubt, may_repeat
 from ._errors import SealMQError, make_closed_error
 from ._upload import Upload
 
 T = TypeVar("T")
 
 _IDLE_CONNECTIONS = 1024
+_IDLE_CHILD_CONNECTIONS = 64
+"""Forks share the child's limit, and a new connection to it costs little."""
 
 
 class _Connection(HTTPConnection):
@@ -29,6 +32,16 @@ class _Connection(HTTPConnection):
     def __init__(self, *args: Any, endpoint: Endpoint, **options: Any) -> None:
         super().__init__(*args, **options)
         self._endpoint = endpoint
+        self._answered_at = math.inf
+
+    @property
+    def is_connected(self) -> bool:
+        return time.monotonic() - self._answered_at < REUSE_WITHIN and super().is_connected
+
+    def getresponse(self) -> Any:
+        answer = super().getresponse()
+        self._answered_at = time.monotonic()
+        return answer
 
     def connect(self) -> None:
         child = self._endpoint.child
@@ -56,6 +69,12 @@ class _Connection(HTTPConnection):
 class _ChildPool(urllib3.HTTPConnectionPool):
     ConnectionCls = _Connection
 
+    def _put_conn(self, conn: Any) -> None:
+        if conn and self.pool and self.pool.full():  # urllib3 would log a warning for each.
+            conn.close()
+        else:
+            super()._put_conn(conn)
+
 
 class Transport:
     """The connections to a sidecar. Each process has its own."""
@@ -73,7 +92,7 @@ class Transport:
 
     def _make_pool(self) -> urllib3.HTTPConnectionPool:
         if self.endpoint.child:
-            return _ChildPool("sealmq", maxsize=_IDLE_CONNECTIONS, endpoint=self.endpoint)
+            return _ChildPool("sealmq", maxsize=_IDLE_CHILD_CONNECTIONS, endpoint=self.endpoint)
         keep_alive = [*HTTPConnection.default_socket_options, (socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)]
         trust = {"ca_certs": self.endpoint.ca_file} if urlsplit(self.endpoint.url).scheme == "https" else {}
         return urllib3.connection_from_url(

@@ -307,6 +307,7 @@ class Worker:
                 self._tracer.trace_handler(self._plan.mailbox, message),
                 self.flask.surround_job(),
                 Hook(around(message)) if around else nullcontext(),
+                self._judge.fork_exit,
             ):
                 if inspect.isawaitable(self._plan.handler(message)):  # Its work has not begun.
                     raise MisuseError("the handler is async: use sealmq.aio.connect")

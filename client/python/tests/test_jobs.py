@@ -162,6 +162,29 @@ def test_a_hook_surrounds_each_job_and_swallows_nothing(drain, owner, box):
     assert list_last_errors(owner, box) == errors
 
 
+@pytest.mark.parametrize("client", ["sealmq", "sealmq.aio"])
+def test_a_fork_that_leaves_its_handler_runs_no_cleanup(programs, owner, box, client):
+    owner.send(box, b"")
+    program = programs.start(
+        f"""
+        import contextlib, sealmq.aio
+        parent = os.getpid()
+        @contextlib.contextmanager
+        def around(m):
+            try:
+                yield
+            finally:
+                print("parent" if os.getpid() == parent else "fork")
+        def handle(m):
+            if not os.fork():
+                sys.exit()
+            os.wait()
+        asyncio.run({client}.connect().work(BOX, handle, around=around))
+        """
+    )
+    assert program.read() == "parent"
+
+
 def test_a_wrong_hook_fails_no_job(drain, owner, box):
     def undecorated(m):
         yield
@@ -202,7 +225,12 @@ def test_any_other_exception_only_fails_its_job(drain, owner, box):
     class Panic(BaseException):
         pass
 
+    class Wrapper(Exception):
+        def __getattr__(self, name):
+            raise KeyError(name)
+
     errors = {
+        "wrapper": Wrapper(),
         "panic": Panic(),
         "generator": GeneratorExit(),
         "never": Group("tasks", [sealmq.NotNow(1), Group("inner", [sealmq.NeverAgain("invalid")])]),
@@ -218,7 +246,7 @@ def test_any_other_exception_only_fails_its_job(drain, owner, box):
 
     drain({box: handle})
     last = list_last_errors(owner, box)
-    assert (sorted(last), last["never"]) == (["generator", "mixed", "never", "panic"], "invalid")
+    assert (sorted(last), last["never"]) == (["generator", "mixed", "never", "panic", "wrapper"], "invalid")
 
 
 def test_each_mailbox_can_have_its_own_options(owner, box):

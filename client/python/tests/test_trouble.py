@@ -1,6 +1,7 @@
 """Processes that are frozen or broken, a directory that is deleted, and a cluster that is down."""
 
 import contextlib
+import io
 import os
 import resource
 import shutil
@@ -47,7 +48,7 @@ def test_a_frozen_process_keeps_only_the_jobs_that_were_written_to_it(programs, 
             eventually(lambda mailbox=mailbox: is_empty(owner, mailbox))
         freeze(program.pid)
         owner.send_batch(busy, ["large" * 200_000] * 4)  # The first of them fills the socket.
-        eventually(lambda busy=busy: owner.show_mailbox(busy).leased == 4)
+        eventually(lambda busy=busy: owner.show_mailbox(busy).leased > 0)
         frozen[program] = busy, idle
     for busy, _ in frozen.values():
         assert [m.attempt for m in receive_all(owner, busy, 3)] == [1] * 3
@@ -120,6 +121,40 @@ def test_a_broken_fork_kills_no_good_job(programs, owner, box):
     eventually(lambda: is_empty(owner, box))
     assert [m for m in owner.dead_letters(box) if m.message.text() == "good"] == []
     assert len(find_sidecars(programs.runtime_dir)) == 1
+
+
+def test_a_job_that_was_never_written_does_not_fail_by_the_time_limit(programs, owner, box):
+    owner.ensure_mailbox(box, failures=1)
+    program = programs.start("sealmq.connect().work(BOX, lambda m: print('ok'), concurrency=4, time_limit=2, grace=0)")
+    owner.send(box, b"")
+    assert program.read() == "ok"
+    eventually(lambda: is_empty(owner, box))
+    freeze(program.pid)
+    owner.send_batch(box, [b"x" * 1_000_000] * 4)  # The first of them fills the socket.
+    eventually(lambda: (shown := owner.show_mailbox(box)).dead and not shown.leased)
+    assert owner.show_mailbox(box).dead == 1
+
+
+def test_a_burst_leaves_few_connections_and_none_is_used_after_a_pause(billing_file, box, programs, monkeypatch):
+    def list_sockets():
+        found = set()
+        for path in Path(f"/proc/{pid}/fd").iterdir():
+            with contextlib.suppress(FileNotFoundError):  # It has just been closed.
+                found.add(os.readlink(path))
+        return {name for name in found if name.startswith("socket:")}
+
+    if sys.platform != "linux":
+        pytest.skip("only Linux shows the sockets of a process")
+    with sealmq.connect(billing_file, runtime_dir=programs.runtime_dir) as mq, ThreadPoolExecutor(200) as pool:
+        (pid,) = find_sidecars(programs.runtime_dir)
+        mq.send(box, b"")
+        receiving = [pool.submit(mq.receive, box + ".>", wait=2) for _ in range(200)]
+        assert [call.result() for call in receiving] == [[]] * 200
+        eventually(lambda: len(list_sockets()) < 100)
+        before = list_sockets()
+        monkeypatch.setattr(sealmq._transport, "REUSE_WITHIN", 0)
+        mq.send(box, b"")
+        assert list_sockets() - before
 
 
 def empty(directory, pid):
@@ -217,13 +252,14 @@ def test_sends_need_not_wait_through_an_outage(sealmq_cluster):
 
 
 def test_a_send_with_a_timeout_does_not_wait_for_a_frozen_child(connect, billing_file, box, programs):
-    with connect(billing_file, runtime_dir=programs.runtime_dir, timeout=600) as mq, ThreadPoolExecutor(2) as pool:
+    with connect(billing_file, runtime_dir=programs.runtime_dir, timeout=600) as mq, ThreadPoolExecutor(3) as pool:
         (pid,) = find_sidecars(programs.runtime_dir)
         freeze(pid)
         try:
-            sends = [pool.submit(mq.send, box, body, timeout=0.1) for body in (b"", b"x" * 1_000_000)]
+            bodies = [b"", b"x" * 1_000_000, io.BytesIO(b"x" * 3_000_000)]
+            sends = [pool.submit(mq.send, box, body, timeout=0.1) for body in bodies]
             errors = [sending.exception(PATIENCE) for sending in sends]
-            assert [(error.code, error.outcome) for error in errors] == [("timeout", "unknown")] * 2
+            assert [(error.code, error.outcome) for error in errors] == [("timeout", "unknown")] * 3
         finally:
             os.kill(pid, signal.SIGCONT)
 

@@ -98,7 +98,11 @@ class Client:
         timeout: Duration | None = None,
         **options: Unpack[SendOptions],
     ) -> Sent:
-        """The body can also be an async iterable. If the call is cancelled, the message may still be stored."""
+        """Like `sealmq.Client.send`, also for an async iterable. If the call is cancelled, it may still be stored.
+
+        Args:
+            timeout: How long this call waits, in place of the client's timeout. For a stream, it applies to each piece.
+        """
         if isinstance(body, Body):
             call = _calls.send(mailbox, to_bytes(body), timeout, options)
             with self._tracer.trace_send("send", mailbox, call):
@@ -161,7 +165,8 @@ class Client:
     ) -> None:
         """Run a task with the handler for each message. Cancelling the call stops the worker gracefully too.
 
-        A handler is cancelled at its `time_limit`, when its lease is lost, or when the grace period is over.
+        A handler is cancelled at its `time_limit`, when its lease is lost, or when the grace period is over. Its
+        result counts as in `sealmq.Client.work`. The worker also stops when the event `stop` is set.
         """
         await self.work_all({mailbox: handler}, stop=stop, **options)
 

@@ -6,7 +6,7 @@ import asyncio
 import io
 import os
 import ssl
-from collections.abc import AsyncIterable, AsyncIterator, Iterator
+from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Iterator
 from contextlib import suppress
 from typing import Any, TypeVar
 
@@ -14,7 +14,15 @@ import aiohttp
 from yarl import URL
 
 from .._calls import Call, read_failure
-from .._endpoint import REPEAT_AFTER, Endpoint, explain_broken, explain_unreachable, keep_doubt, may_repeat
+from .._endpoint import (
+    REPEAT_AFTER,
+    REUSE_WITHIN,
+    Endpoint,
+    explain_broken,
+    explain_unreachable,
+    keep_doubt,
+    may_repeat,
+)
 from .._errors import SealMQError, UnavailableError, make_closed_error
 from .._upload import Upload
 
@@ -59,7 +67,7 @@ class Transport:
 
     def _make_connector(self, path: str | None) -> aiohttp.BaseConnector:
         if path:
-            return aiohttp.UnixConnector(path, limit=0)
+            return aiohttp.UnixConnector(path, limit=0, keepalive_timeout=REUSE_WITHIN)
         ca_file = self.endpoint.ca_file
         return aiohttp.TCPConnector(limit=0, ssl=ssl.create_default_context(cafile=ca_file) if ca_file else True)
 
@@ -142,15 +150,16 @@ class Transport:
         if upload and upload.length is not None:
             headers["Content-Length"] = str(upload.length)
         body: Any = call.body
+        watch = _WriteWatch(limit) if upload and limit and call.timeout is not None else None
         if upload:
-            body = _read_chunks(upload)
+            body = watch.follow(_read_chunks(upload)) if watch else _read_chunks(upload)
         elif body and len(body) > _CHUNK_BYTES:
             body = io.BytesIO(body)  # One big write would block the event loop.
         session = await self._get_session()
         # A Unix socket connects at once, so only a blocked event loop could exceed a limit.
         connect_limit = None if self.endpoint.child else self.endpoint.timeout
         total = limit if call.timeout is not None and not upload else None  # It also limits the writing of the body.
-        return await session.request(
+        answering = session.request(
             call.method,
             URL(self.endpoint.url + call.path, encoded=True),
             data=body,
@@ -158,6 +167,7 @@ class Transport:
             allow_redirects=False,
             timeout=aiohttp.ClientTimeout(total=total, sock_connect=connect_limit, sock_read=limit),
         )
+        return await (watch.await_answer(answering) if watch else answering)
 
     def _explain(self, call: Call[Any], error: Exception) -> SealMQError:
         if self._closed:
@@ -177,6 +187,32 @@ class Transport:
                 self._sessions.pop((pid, loop, path), None)
                 self._places.pop(session, None)
                 await session.close()
+
+
+class _WriteWatch:
+    """Limits the writing of each chunk of a stream, which aiohttp does not. The source may take any time."""
+
+    def __init__(self, limit: float) -> None:
+        self._limit = limit
+        self._stalled = asyncio.get_running_loop().create_future()
+
+    async def follow(self, chunks: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
+        async for chunk in chunks:
+            timer = asyncio.get_running_loop().call_later(self._limit, self._stalled.cancel)
+            try:
+                yield chunk
+            finally:
+                timer.cancel()
+
+    async def await_answer(self, answering: Awaitable[aiohttp.ClientResponse]) -> aiohttp.ClientResponse:
+        request = asyncio.ensure_future(answering)
+        try:
+            await asyncio.wait([request, self._stalled], return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            is_cut = request.cancel()
+        if is_cut:
+            raise asyncio.TimeoutError
+        return request.result()
 
 
 async def _read_chunks(upload: Upload) -> AsyncIterator[bytes]:

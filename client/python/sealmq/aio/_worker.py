@@ -305,7 +305,8 @@ class Worker:
         try:
             with self._tracer.trace_handler(self._plan.mailbox, message), self.flask.surround_job():
                 async with Hook(self._plan.around(message)) if self._plan.around else nullcontext():
-                    await _complete(self._plan.handler(message))
+                    with self._judge.fork_exit:
+                        await _complete(self._plan.handler(message))
         except BaseException as error:
             # Unless the worker is ending, a cancellation comes from what the handler awaits, and is a failure.
             if isinstance(error, asyncio.CancelledError) and self.stopping.is_set():
