@@ -164,3 +164,14 @@ func TestMailboxWithTwoTroublesIsNamedOnce(t *testing.T) {
 		t.Errorf("found %+v", all)
 	}
 }
+
+// A worker whose heartbeats have stopped is no receiver, although its service runs.
+func TestMissingReceiverWithLeasesMayBeFrozen(t *testing.T) {
+	for leased := range uint64(2) {
+		m := Mailbox{Condition: client.Condition{Ready: 2, Leased: leased}}
+		m.Shown.RecordVersion = 1
+		if found := Explain(&m); strings.Contains(found[0].Next, "frozen") != (leased > 0) {
+			t.Errorf("with %d leases: %+v", leased, found)
+		}
+	}
+}
