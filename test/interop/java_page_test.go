@@ -138,8 +138,25 @@ func (r javaReader) followOutbox(t *testing.T) {
 	query("INSERT INTO gate DEFAULT VALUES")
 	eventually(t, "the charge is committed", func() bool { return query("SELECT count(*) FROM charges") == "3" })
 	listener.kill()
-	r.start(t, "sh", "exec "+listen).await(t, "skipping a duplicate of order-4")
+	listener = r.start(t, "sh", "exec "+listen)
+	listener.await(t, "skipping a duplicate of order-4")
 	r.awaitEmpty(t, queue)
 	equal(t, "the table of charges", query("SELECT id, cents FROM charges ORDER BY id"),
 		"order-2|250\norder-3|250\norder-4|250")
+
+	// Spring drops a message that it cannot convert from its batch. The next of its key must not overtake it.
+	listener.kill()
+	query(`INSERT INTO sealmq.outbox (destination, order_key, body)
+		SELECT '` + queue + `', 'cy', convert_to(json_build_object('id', 'cy-' || n, 'cents', cents)::text, 'UTF8')
+		FROM (VALUES (1, 1), (2, 3000000000), (3, 1)) AS orders (n, cents) ORDER BY n`)
+	eventually(t, "the rows are in the queue", func() bool {
+		stored := r.count(t, queue)
+		return stored.Ready+stored.Behind == 3
+	})
+	r.start(t, "sh", "exec "+listen).await(t, "charging cy-1")
+	retried := regexp.MustCompile(`"attempts": *([3-9]|\d\d)`)
+	eventually(t, "the second row has been retried", func() bool {
+		return retried.MatchString(r.operate(t, "-o json peek "+queue))
+	})
+	equal(t, "the charges of the key", query("SELECT id FROM charges WHERE id LIKE 'cy-%' ORDER BY id"), "cy-1")
 }

@@ -31,10 +31,11 @@ func startJavaSite(t *testing.T) *javaSite {
 	j.flags, _, _ = strings.Cut(j.flags, " -- ")
 
 	tokenFile, urlTokenFile := filepath.Join(j.dir, "token"), filepath.Join(j.dir, "url-token")
-	j.billing = &sidecar{name: "billing", url: "http://127.0.0.1:0", args: append([]string{
-		"sealmq", "--context", filepath.Join(j.dir, "billing.creds"), "sidecar", "--sqs-group-batches",
+	// The last value of a flag counts. The page's own tests run without batches, so these cover Spring with them.
+	j.billing = &sidecar{name: "billing", url: "http://127.0.0.1:0", args: slices.Concat([]string{
+		"sealmq", "--context", filepath.Join(j.dir, "billing.creds"), "sidecar",
 		"--token-file", tokenFile, "--sqs-url-token-file", urlTokenFile,
-	}, strings.Fields(j.flags)...)}
+	}, strings.Fields(j.flags), []string{"--sqs-group-batches"})}
 	j.billing.start(t)
 	j.billing.token = firstLine(t, tokenFile)
 	j.endpoint = j.billing.url + "/sqs-token/" + firstLine(t, urlTokenFile)
