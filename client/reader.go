@@ -192,7 +192,7 @@ func (r *reader) open(ctx context.Context, d *delivery, i int) (*Message, *refus
 	if no != nil {
 		return nil, no
 	}
-	m, now := r.newMessage(item), r.c.now()
+	m, now := r.newMessage(d, item), r.c.now()
 	if no := r.unseal(m, session.opened, item, now); no != nil {
 		return nil, no
 	}
@@ -214,12 +214,14 @@ func (r *reader) open(ctx context.Context, d *delivery, i int) (*Message, *refus
 }
 
 // newMessage returns a message with what the nodes say of it.
-func (r *reader) newMessage(item *wire.DeliverItem) *Message {
+func (r *reader) newMessage(d *delivery, item *wire.DeliverItem) *Message {
 	m := &Message{
 		ID: MessageID(item.Header.ID), Seq: item.Seq, Attempt: int(item.Attempts),
 		StoredAt: time.UnixMilli(item.StoredMillis).UTC(), c: r.c,
 	}
-	m.orderHash, m.ordered = item.Header.OrderingKey()
+	if m.ordered = d.Strict(); !m.ordered {
+		m.orderHash, m.ordered = item.Header.OrderingKey()
+	}
 	if h, ok := item.History(); ok {
 		m.Failures, m.LastTry, m.counted = int(h.Failures), h.LastTry, true
 		m.AfterGap = h.AfterGap

@@ -130,7 +130,7 @@ func (r *reader) openClusterReceipt(d *delivery, item *wire.DeliverItem) (*Messa
 	if no != nil {
 		return nil, no
 	}
-	m := r.newMessage(item)
+	m := r.newMessage(d, item)
 	m.Mailbox, m.receipt, receipt.carrier = r.mailbox, receipt, m
 	m.lease.Store(d.lease)
 	return m, nil

@@ -40,7 +40,8 @@ func (o *subscribeOptions) leasedPerKey() int {
 }
 
 // OrderKeyHash returns the hash by which the nodes know the [OrderKey] of a received message. The key itself is not
-// sent. Messages of one mailbox with the same key have the same hash. ok is false if the message has no key.
+// sent. Messages of one mailbox with the same key have the same hash. ok is false if the message has no key. A mailbox
+// with [StrictOrderSetting] counts as one key, whose hash is zero.
 func (m *Message) OrderKeyHash() (hash [8]byte, ok bool) {
 	if m == nil {
 		return hash, false

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/sealmq/sealmq/client"
 )
 
 // systemAttributes are the system attributes that a receiver can ask for. One whose value is empty is left out.
@@ -131,17 +133,23 @@ func (c *call) encodeMessages(q *queue, messages []incoming, wanted selection) r
 // FIFO consumers such as Spring's fail without it. They handle the groups of an answer in parallel, so all messages of
 // the answer that have the same ordering key must get the same ID.
 func deriveGroup(m *incoming, answer []incoming) string {
-	hash, ordered := m.OrderKeyHash()
-	if !ordered {
-		return messageID(m.origin.id)
-	}
-	for i := range answer {
-		group := answer[i].content.headers[headerGroup]
-		if other, _ := answer[i].OrderKeyHash(); other == hash && group != "" {
-			return group
+	if hash, ordered := m.OrderKeyHash(); ordered {
+		for i := range answer {
+			group := answer[i].content.headers[headerGroup]
+			if other, _ := answer[i].OrderKeyHash(); other == hash && group != "" {
+				return group
+			}
 		}
 	}
-	return hex.EncodeToString(hash[:])
+	return nameGroup(m.Message, m.origin.id)
+}
+
+// nameGroup returns the MessageGroupId of a message that has no header for it. id is its MessageId.
+func nameGroup(m *client.Message, id client.MessageID) string {
+	if hash, ordered := m.OrderKeyHash(); ordered {
+		return hex.EncodeToString(hash[:])
+	}
+	return messageID(id)
 }
 
 // closeJSON ends an object or a list whose members are each followed by a comma.

@@ -3,6 +3,7 @@ package sqs
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -148,7 +149,13 @@ func (c *call) deadLetter(q *queue, m *incoming) (out backend.Outgoing, err erro
 }
 
 // copyForOwner returns a copy of a message of q, with the given content, that only the same identity can get.
+// It may change the headers of the content.
 func (c *call) copyForOwner(q *queue, m *client.Message, copied content, key string) (out backend.Outgoing, err error) {
+	if q.fifo && copied.headers[headerGroup] == "" {
+		// A receiver does not learn the ordering key of another client's message, and the key's hash differs in each
+		// mailbox. So the copy names the group that SQS consumers have seen.
+		copied.setHeader(headerGroup, nameGroup(m, m.ID))
+	}
 	if m.ContentType != wrapperType { // The trace may be an automatic one, which must not change the body.
 		copied.headers = trimTrace(copied.headers)
 	}
@@ -165,10 +172,9 @@ func (c *call) copyForOwner(q *queue, m *client.Message, copied content, key str
 		out.Options = append(out.Options, client.TraceContext(m.TraceContext))
 	}
 	if q.fifo {
-		// A receiver does not learn the ordering key of a message from another client. Such messages share one group.
 		group := copied.headers[headerGroup]
-		if checkToken("", &group) != nil {
-			group = q.mailbox
+		if len(group) > wire.OrderKeyBytes { // Other clients can set any header.
+			group = fmt.Sprintf("%x", sha256.Sum256([]byte(group)))
 		}
 		out.Options = append(out.Options, client.OrderKey(group))
 	}

@@ -2,6 +2,7 @@ package sqs_test
 
 import (
 	"fmt"
+	"maps"
 	"reflect"
 	"strings"
 	"testing"
@@ -72,6 +73,63 @@ func TestRedriveKeepsTheOrderOfAGroup(t *testing.T) {
 		got := w.fail("1 3", dead) // the sidecar cannot know the ordering key of the Go client's messages
 		w.carries(got[0], "MessageGroupId", "g", "MessageDeduplicationId", first.MessageID)
 		w.drain("1 3 2 4", dead)
+	})
+}
+
+func TestMovedMessagesKeepTheirOwnGroups(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		s := w.sidecar("shop", withGroupBatches)
+		dead := s.create("dead.fifo", "FifoQueue", "true")
+		url := s.create("jobs.fifo", "FifoQueue", "true", "RedrivePolicy", redriveTo("dead.fifo", "1"))
+		for body, group := range map[string]string{"a": "Ann Smith", "b": "Bob Jones", "l": strings.Repeat("l", 300)} {
+			w.post("billing", "jobs.fifo", body, client.OrderKey(body), client.Header("sqs:group", group))
+		}
+		for _, body := range []string{"c1", "c2", "d"} {
+			w.post("billing", "jobs.fifo", body, client.OrderKey(body[:1]))
+		}
+		w.post("billing", "jobs.fifo", "x")
+		w.post("billing", "jobs.fifo", "y")
+		groupsIn := func(at *endpoint, url string) map[string]string {
+			groups := map[string]string{}
+			for _, m := range at.receive(url, "VisibilityTimeout", 0) {
+				groups[m.Body] = m.Attributes["MessageGroupId"]
+			}
+			return groups
+		}
+		want := groupsIn(s, url)
+		check := func(url string) {
+			t.Helper()
+			if got := groupsIn(s, url); len(got) != 8 || !maps.Equal(got, want) {
+				t.Errorf("%s has the groups %v, want %v", url, got, want)
+			}
+		}
+		s.expect("", url)
+		check(dead)
+		// Without batches, a receive has the first message of each ordering key.
+		if got := groupsIn(w.endpoint, dead); len(got) != 7 || got["c2"] != "" {
+			t.Errorf("the ordering keys begin with %v", got)
+		}
+		s.ok("StartMessageMoveTask", obj{"SourceArn": arnOf("dead.fifo")})
+		s.awaitTask("dead.fifo", "COMPLETED")
+		check(url)
+	})
+}
+
+func TestRedriveKeepsTheOrderOfAStrictMailbox(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		dead := w.create("dead.fifo", "FifoQueue", "true")
+		url := w.create("jobs.fifo", "FifoQueue", "true", "RedrivePolicy", redriveTo("dead.fifo", "1"))
+		w.configure("jobs.fifo", client.StrictOrderSetting(true))
+		time.Sleep(2 * time.Second)
+		w.post("billing", "jobs.fifo", "1")
+		w.post("billing", "jobs.fifo", "2", client.OrderKey("k"))
+		w.post("billing", "jobs.fifo", "3")
+		for _, want := range []string{"1", "2", "3", ""} {
+			w.fail(want, url)
+		}
+		for _, want := range []string{"1", "2", "3"} {
+			w.remove(dead, w.expect(want, dead)...)
+		}
 	})
 }
 
