@@ -89,6 +89,19 @@ func TestAFIFOQueueGetsTheOrderingKeyAsItsGroup(t *testing.T) {
 	}
 }
 
+// A consumer that forwards a message with its group would be refused.
+func TestAKeyThatSQSRefusesDoesNotBecomeAGroup(t *testing.T) {
+	for key, isGroup := range map[string]bool{
+		"ann@example.com": true, strings.Repeat("x", 128): true,
+		"Ann Smith": false, "Müller": false, "a\x01b": false, strings.Repeat("x", 129): false,
+	} {
+		headers := Try((&row{orderKey: key}).collectHeaders("box.fifo")).In(t)
+		if group, isSet := headers["sqs:group"]; isSet != isGroup || isSet && group != key {
+			t.Errorf("the key %q gives the headers %v", key, headers)
+		}
+	}
+}
+
 func TestRowsThatCommitLateAreSentInTheirOrder(t *testing.T) {
 	s, ctx := newSite(t, "box"), t.Context()
 	s.startRelay()

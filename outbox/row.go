@@ -9,6 +9,7 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/internal/sqsgroup"
 )
 
 // A row is a waiting message.
@@ -58,12 +59,6 @@ var priorities = map[string]client.Priority{
 	"low": client.PriorityLow, "high": client.PriorityHigh, "urgent": client.PriorityUrgent,
 }
 
-// The SQS API serves a mailbox with fifoSuffix as a FIFO queue, and returns groupHeader as the MessageGroupId.
-const (
-	fifoSuffix  = ".fifo"
-	groupHeader = "sqs:group"
-)
-
 // collectHeaders returns the headers with which the row is sent to a mailbox.
 func (r *row) collectHeaders(mailbox string) (client.Headers, error) {
 	var headers client.Headers
@@ -81,11 +76,12 @@ func (r *row) collectHeaders(mailbox string) (client.Headers, error) {
 	}
 	set("traceparent", r.traceparent)
 	set("tracestate", r.tracestate)
-	// Receivers do not learn an ordering key, so a FIFO queue gets it as a header too. If there is no room, the row is
-	// still sent, and the sidecar derives a group from the key's hash.
-	if strings.HasSuffix(mailbox, fifoSuffix) && headers[groupHeader] == "" {
-		if set(groupHeader, r.orderKey); envelope.CheckHeaders(headers) != nil {
-			delete(headers, groupHeader)
+	// Receivers do not learn an ordering key, so a FIFO queue gets it as a header too. If SQS does not allow it as a
+	// group, or there is no room, the sidecar derives a group from the key's hash.
+	isFIFO := strings.HasSuffix(mailbox, sqsgroup.FIFOSuffix)
+	if isFIFO && headers[sqsgroup.Header] == "" && sqsgroup.IsValidID(r.orderKey) {
+		if set(sqsgroup.Header, r.orderKey); envelope.CheckHeaders(headers) != nil {
+			delete(headers, sqsgroup.Header)
 		}
 	}
 	return headers, nil

@@ -8,6 +8,7 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/internal/sqsgroup"
 	"github.com/sealmq/sealmq/internal/tracecontext"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -17,7 +18,7 @@ import (
 const (
 	headerPrefix = "sqs:"
 	headerType   = headerPrefix + "type:" // followed by the name of an attribute whose data type is not String
-	headerGroup  = headerPrefix + "group"
+	headerGroup  = sqsgroup.Header
 	headerDedup  = headerPrefix + "deduplication-id"
 	headerTrace  = headerPrefix + "trace"
 )

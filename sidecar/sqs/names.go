@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/sealmq/sealmq/internal/sqsgroup"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -13,7 +14,7 @@ const (
 	// account stands in URLs and ARNs where Amazon has the ID of an AWS account.
 	account = "000000000000"
 
-	fifoSuffix   = ".fifo"
+	fifoSuffix   = sqsgroup.FIFOSuffix
 	maxQueueName = 80
 	maxPrefix    = 128 // which leaves room for the longest queue name and its capitals token
 

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/sqsgroup"
 	"github.com/sealmq/sealmq/internal/tracecontext"
 	"github.com/sealmq/sealmq/sidecar/backend"
 )
@@ -87,9 +88,9 @@ func checkRange(parameter string, n *int, least, most int) error {
 
 // checkToken checks an optional identifier that the application has chosen.
 func checkToken(parameter string, s *string) error {
-	if s != nil && (*s == "" || len(*s) > maxTokenLen || !isPrintable(*s, '!')) {
+	if s != nil && !sqsgroup.IsValidID(*s) {
 		return errInvalidParameterValue.errorf("the parameter %s must have 1 to %d ASCII letters, digits and "+
-			"punctuation marks", parameter, maxTokenLen)
+			"punctuation marks", parameter, sqsgroup.MaxIDBytes)
 	}
 	return nil
 }

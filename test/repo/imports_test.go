@@ -128,7 +128,7 @@ var arrows = map[string][]string{
 	},
 	"cmd/sealmq-web": {"web"},
 
-	"outbox": {"manage/fail"},
+	"outbox": {"internal/sqsgroup", "manage/fail"},
 
 	"sidecar": {
 		"internal/sys/ingress", "internal/sys/throttle", "sidecar/backend", "sidecar/push", "sidecar/rest",
@@ -145,7 +145,7 @@ var arrows = map[string][]string{
 		"client/clienttest", "sidecar", "sidecar/route/routetest",
 	},
 	"sidecar/sqs": {
-		"internal/sys/throttle", "sidecar/backend", "sidecar/sqs/sigv4", "sidecar/token",
+		"internal/sqsgroup", "internal/sys/throttle", "sidecar/backend", "sidecar/sqs/sigv4", "sidecar/token",
 	},
 	"sidecar/sqs/sigv4": {},
 	"sidecar/token":     {"internal/credentials"},
@@ -343,6 +343,7 @@ var arrows = map[string][]string{
 	"internal/rig":                       {},
 	"internal/roundtrip":                 {"wire"},
 	"internal/schema":                    {},
+	"internal/sqsgroup":                  {},
 	"internal/sys/beat":                  {},
 	"internal/sys/durable":               {"internal/sys/files", "internal/sys/shell"},
 	"internal/sys/external":              {},
