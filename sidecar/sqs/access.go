@@ -98,21 +98,6 @@ func (c *call) checkURLToken() error {
 	return nil
 }
 
-// checkTokenStays looks for the endpoint with its token in a message, whose receiver could act as this identity with
-// it. Libraries put queue URLs into messages without being asked, as JMS does for a reply.
-func (c *call) checkTokenStays(f *sendFields) error {
-	if c.basePath == "" || !f.contains(c.basePath) {
-		return nil
-	}
-	if c.plainURLs {
-		return errInvalidParameterValue.errorf("the message contains the token of the sidecar's endpoint. Send the " +
-			"queue's name, or the URL that GetQueueUrl returns")
-	}
-	c.messages.warnings.Warn("a message contains the token of the SQS endpoint, with which its receiver can act as " +
-		"this identity. Start the sidecar with --sqs-plain-urls, and replace the token if it comes from a file")
-	return nil
-}
-
 // checkSignature verifies a signature, and sets the call's scope to that of its secret.
 func (c *call) checkSignature(claim *sigv4.Claim, body []byte) error {
 	if err := c.verifier.Verify(claim, c.request, body); err != nil {

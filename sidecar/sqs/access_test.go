@@ -12,6 +12,7 @@ import (
 
 	"github.com/sealmq/sealmq/internal/sys/ingress"
 	"github.com/sealmq/sealmq/sidecar"
+	"github.com/sealmq/sealmq/sidecar/sqs"
 	"github.com/sealmq/sealmq/sidecar/sqs/sigv4"
 )
 
@@ -127,6 +128,63 @@ func TestPlainURLsKeepTheTokenOutOfMessages(t *testing.T) {
 		released.answersXML(released.do(formRequest(address, replyTo(address))), 200, "<MessageId>")
 		if log := released.Log(); !strings.Contains(log, "--sqs-plain-urls") || strings.Contains(log+s.Log(), token) {
 			t.Errorf("the log is: %s", log)
+		}
+	})
+}
+
+func TestPlainURLsFindTheTokenInEveryPartOfAMessage(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		for _, token := range []string{"URL-TOKEN-0123456789", "URL/TOKEN+0123456789"} {
+			s := w.sidecar("shop", func(c *sidecar.Config) { c.SQSURLTokens, c.SQSPlainURLs = []string{token}, true })
+			address, queue := sqs.EndpointFor(s.URL, token), w.create("jobs")
+			attribute := func(list, name, kind, value string) []string {
+				return []string{"MessageBody", "a", list + ".1.Name", name, list + ".1.Value.DataType", kind,
+					list + ".1.Value.StringValue", value}
+			}
+			for _, leak := range [][]string{
+				{"MessageBody", token},
+				{"MessageBody", strings.ReplaceAll(address+" ", "/", `\/`)},
+				{"MessageBody", strings.ReplaceAll(token, "/", `\/`)},
+				{"MessageBody", url.QueryEscape(address)},
+				{"MessageBody", url.QueryEscape(token)},
+				{"MessageBody", "a", "MessageGroupId", address},
+				{"MessageBody", "a", "MessageDeduplicationId", address},
+				attribute("MessageAttribute", token, "String", "a"),
+				attribute("MessageAttribute", "a", "String."+token, "a"),
+				attribute("MessageSystemAttribute", "AWSTraceHeader", "String", token),
+			} {
+				a := s.do(formRequest(address, form("SendMessage", append(leak, "QueueUrl", queue)...)))
+				s.answersXML(a, 400, "contains the token")
+			}
+			traced := formRequest(address, form("SendMessage", "QueueUrl", queue, "MessageBody", "a"))
+			traced.Header.Set("X-Amzn-Trace-Id", token)
+			s.answersXML(s.do(traced), 400, "contains the token")
+			w.holds("jobs", 0)
+		}
+	})
+}
+
+func TestErrorsHideTheURLToken(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		const token = "URL-TOKEN-0123456789"
+		s := w.sidecar("shop", func(c *sidecar.Config) { c.SQSURLTokens = []string{token} })
+		address, queue := sqs.EndpointFor(s.URL, token), w.create("jobs")
+		const attribute = "SendMessageBatchRequestEntry.1.MessageAttribute.1."
+		for _, request := range [][]string{
+			{"GetQueueUrl", "QueueName", address + "/000000000000/jobs"},
+			{"GetQueueUrl", "QueueName", strings.Repeat("x", 75) + "/sqs-token/" + token}, // The error shortens this.
+			{"GetQueueUrl", "QueueName", strings.Repeat("x", 82) + token},
+			{"CreateQueue", "QueueName", address},
+			{"SendMessage", "QueueUrl", address, "MessageBody", "a"},
+			{"GetQueueAttributes", "QueueUrl", address + "/"},
+			{"SendMessageBatch", "QueueUrl", queue, "SendMessageBatchRequestEntry.1.Id", "a",
+				"SendMessageBatchRequestEntry.1.MessageBody", "a", attribute + "Name", token,
+				attribute + "Value.DataType", "Unknown", attribute + "Value.StringValue", "a"},
+		} {
+			body := string(s.do(formRequest(address, form(request[0], request[1:]...))).body)
+			if !strings.Contains(body, "<Code>") || strings.Contains(strings.ToUpper(body), token[:10]) {
+				t.Errorf("%q: the answer is %s", request, body)
+			}
 		}
 	})
 }

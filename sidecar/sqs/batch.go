@@ -54,6 +54,13 @@ type batchOutput[R any] struct {
 	Failed     []failedEntry
 }
 
+// editFailures replaces the message of each failed entry.
+func (out *batchOutput[R]) editFailures(edit func(string) string) {
+	for i := range out.Failed {
+		out.Failed[i].Message = edit(out.Failed[i].Message)
+	}
+}
+
 type failedEntry struct {
 	batchEntry
 	Code        string

@@ -64,6 +64,9 @@ func (c *call) arn(mailbox string) string { return queueARN(c.region, c.names.qu
 func (c *call) answer(w http.ResponseWriter, out any, err error) {
 	var body []byte
 	media := contentType
+	if batch, ok := out.(interface{ editFailures(func(string) string) }); ok && err == nil {
+		batch.editFailures(c.hideToken)
+	}
 	if err == nil && c.xml {
 		media = xmlType
 		body, err = encodeXML(c.request.Pattern, out, assignRequestID(w))
@@ -81,7 +84,7 @@ func (c *call) answer(w http.ResponseWriter, out any, err error) {
 		}
 		// The message may name a mailbox or repeat a parameter, so it is not logged.
 		c.log.Debug("an SQS request failed", "action", c.request.Pattern, "error", e.kind.name)
-		writeError(w, c.request, e)
+		writeError(w, c.request, &apiError{e.kind, c.hideToken(e.message)})
 	}
 	if c.answered != nil {
 		c.answered(err)

@@ -93,9 +93,10 @@ func missing(parameter string) error {
 	return errMissingParameter.errorf("the request must contain the parameter %s", parameter)
 }
 
-// shown quotes a name from a request for an error message, and shortens it.
+// shown quotes a name from a request for an error message, and shortens it. The name may be a URL with a token.
 func shown(name string) string {
 	const most = 100
+	name = tokenInPath.ReplaceAllLiteralString(name, tokenPath+hiddenToken)
 	if len(name) > most {
 		return strconv.Quote(name[:most]) + "..."
 	}

@@ -1,7 +1,6 @@
 package sqs
 
 import (
-	"bytes"
 	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
@@ -9,7 +8,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/sealmq/sealmq/client"
@@ -21,7 +19,8 @@ import (
 const (
 	maxBatchBytes   = 1 << 20
 	maxDelaySeconds = 900
-	maxTokenLen     = 128 // of a group ID, a deduplication ID or a ReceiveRequestAttemptId
+
+	traceRequestHeader = "X-Amzn-Trace-Id"
 )
 
 // errPredecessorFailed is only used for the entries of a batch. Amazon does not have it.
@@ -39,16 +38,6 @@ type sendFields struct {
 
 // size returns the size of the message as Amazon counts it, but without its trace context.
 func (f *sendFields) size() int { return len(f.MessageBody) + f.MessageAttributes.size() }
-
-// contains reports whether the body or the value of a message attribute contains s.
-func (f *sendFields) contains(s string) bool {
-	for _, v := range f.MessageAttributes {
-		if strings.Contains(v.StringValue, s) || bytes.Contains(v.BinaryValue, []byte(s)) {
-			return true
-		}
-	}
-	return bytes.Contains(f.MessageBody, []byte(s))
-}
 
 // check returns an error unless the queue accepts the message.
 func (f *sendFields) check(q *queue) error {
@@ -130,10 +119,7 @@ func (c *call) prepare(q *queue, f *sendFields) (o outgoing) {
 	if q.fifo {
 		o.group = group
 	}
-	if o.err = f.check(q); o.err != nil {
-		return o
-	}
-	if o.err = c.checkTokenStays(f); o.err != nil {
+	if o.err = cmp.Or(c.checkTokenStays(f), f.check(q)); o.err != nil {
 		return o
 	}
 	if len(f.MessageAttributes) > 1 {
@@ -150,7 +136,7 @@ func (c *call) prepare(q *queue, f *sendFields) (o outgoing) {
 	if o.err = m.setAttributes(f.MessageAttributes); o.err != nil {
 		return o
 	}
-	m.inheritTrace(c.request.Header.Get("X-Amzn-Trace-Id"))
+	m.inheritTrace(c.request.Header.Get(traceRequestHeader))
 	if o.Body, o.Options, o.err = m.seal(tracecontext.FromRequest(c.request.Header)); o.err != nil {
 		return o
 	}
