@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -44,6 +45,40 @@ func TestReceiving(t *testing.T) {
 			b.take(box, "late", 1)
 		})
 	}
+
+	// A node up to version 0.5.0 keeps the pull of a caller who has gone, as does one that the news does not reach.
+	// Such pulls must not pile up until they block the connection.
+	b.run("impatient", func(b bench, box string) {
+		var writing sync.RWMutex
+		impatient := b.as("shop", func(c *Config) {
+			c.Client.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+				conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+				return gatedConn{conn, &writing}, err
+			}
+		})
+		ctx, leave := context.WithCancel(b.Context())
+		var polls sync.WaitGroup
+		for range mailboxTurns {
+			polls.Go(func() { impatient.Receive(ctx, box, Poll{Wait: time.Hour, Lease: time.Hour}) })
+		}
+		b.awaitPollsAtNode(box, mailboxTurns)
+		writing.Lock()
+		resume := sync.OnceFunc(writing.Unlock)
+		defer resume()
+		leave()
+		polls.Wait()
+		polls.Go(func() { impatient.take(box, "late", 1) })
+		harness.Eventually(b.T, "the next poll waits", func() bool {
+			return impatient.waiting(box) > mailboxTurns || impatient.pulls.Load() > mailboxTurns
+		})
+		if n := impatient.pulls.Load(); n > mailboxTurns {
+			b.Errorf("%d polls use the connection", n)
+		}
+		resume()
+		b.awaitPollsAtNode(box, 1)
+		b.post(box, "late")
+		polls.Wait()
+	})
 
 	b.run("gone-pattern.a", func(b bench, box string) {
 		ctx, leave := context.WithCancel(b.Context())
@@ -166,6 +201,18 @@ func TestReceiving(t *testing.T) {
 		b.ok(err)
 		b.pollAtOnce(polls, boxes, boxes...)
 	})
+}
+
+// gatedConn writes nothing while its gate is locked.
+type gatedConn struct {
+	net.Conn
+	gate *sync.RWMutex
+}
+
+func (c gatedConn) Write(p []byte) (int, error) {
+	c.gate.RLock()
+	defer c.gate.RUnlock()
+	return c.Conn.Write(p)
 }
 
 func (b bench) awaitPollsAtNode(box string, n int) {
