@@ -27,7 +27,7 @@ func startJavaSite(t *testing.T) *javaSite {
 	j.write(t, "application.properties", readJavaFile(t, javaProperties))
 	j.env = append(j.env,
 		"CLASSPATH="+filepath.Join(*javaDir, "classes")+":"+firstLine(t, filepath.Join(*javaDir, "classpath")))
-	_, j.flags, _ = strings.Cut(readJavaFile(t, "run.sh"), " sidecar ")
+	_, j.flags, _ = strings.Cut(strings.ReplaceAll(readJavaFile(t, "run.sh"), "\\\n", ""), " sidecar ")
 	j.flags, _, _ = strings.Cut(j.flags, " -- ")
 
 	tokenFile, urlTokenFile := filepath.Join(j.dir, "token"), filepath.Join(j.dir, "url-token")
