@@ -88,6 +88,7 @@ type Client struct {
 	warnings       warnings
 	patterns       patternState
 	topics         transport.Flights[string, subscriberList]
+	recentLists    recentLists
 	statements     transport.Flights[[2]string, [][]byte] // by name and mailbox
 	askers         askers
 	receiptTargets receiptTargets

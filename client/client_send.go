@@ -132,15 +132,24 @@ type FanoutResult struct {
 // before Fanout returns.
 func (c *Client) Fanout(ctx context.Context, mailboxes []string, body []byte, opts ...SendOption,
 ) ([]FanoutResult, error) {
-	f := &fanout{c: c, message: Pending{body: body}, turn: make(chan struct{}, 1)}
-	f.message.setOptions(opts)
 	ctx, end := c.traceSend(ctx, Operation{Name: OperationSend, BatchSize: len(mailboxes)}, opts)
-	results, err := f.send(ctx, mailboxes)
-	if err == nil {
-		err = firstFailure(results)
-	}
+	results, err := c.fanOut(ctx, mailboxes, newFanout(c, body, opts))
 	end(Sent{}, err)
 	return results, err
+}
+
+// fanOut implements Fanout, without tracing.
+func (c *Client) fanOut(ctx context.Context, mailboxes []string, f *fanout) ([]FanoutResult, error) {
+	if err := f.checkMessage(ctx, mailboxes); err != nil {
+		return f.failAll(mailboxes, err), err
+	}
+	ctx, stop := pace.WithDeadline(ctx)
+	defer stop()
+	if err := f.begin(ctx); err != nil {
+		return f.failAll(mailboxes, err), err
+	}
+	results := f.send(ctx, mailboxes)
+	return results, firstFailure(results)
 }
 
 // firstFailure returns an error that counts the failed mailboxes and wraps the first failure, or nil if all have the

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
@@ -12,40 +11,44 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-const (
-	// fanoutAtOnce is how many lookups, and how many requests for single mailboxes, a fan-out has under way in a group.
-	// Of copies, it is as many as have fanoutCopyBytes together.
-	fanoutAtOnce    = 128
-	fanoutCopyBytes = 4 << 20
-)
+// fanoutAtOnce is how many lookups a fan-out has under way in a group.
+const fanoutAtOnce = 128
 
 // gatherFor is how long the recipients of a shared body wait for the next lookup of their attempt. They then leave
 // without the rest, which costs another copy of the body.
 const gatherFor = 500 * time.Millisecond
 
-// A groupFanout schedules the attempts for the recipients in one mail group. Attempts overlap, so that a recipient that
-// stalls holds up nobody's retry. A recipient is in one attempt at a time.
+// A groupFanout schedules the attempts for those recipients in one mail group that need a lookup or take the shared body.
+// Attempts overlap, so that a recipient that stalls holds up nobody's retry. A recipient is in one attempt at a time.
 type groupFanout struct {
 	*fanout
-	group           uint16
-	lookups, copies chan struct{}     // each has a value for every request that is under way
-	returned        chan []*recipient // those whose attempt is over, whatever its result
+	group    uint16
+	lookups  chan struct{}     // has a value for every lookup that is under way
+	returned chan []*recipient // those whose attempt is over, whatever its result
 }
 
-func newGroupFanout(f *fanout, group uint16, recipients int) *groupFanout {
-	return &groupFanout{
-		fanout: f, group: group, returned: make(chan []*recipient, recipients),
-		lookups: make(chan struct{}, fanoutAtOnce),
-		copies:  make(chan struct{}, min(fanoutAtOnce, 1+fanoutCopyBytes/(1+len(f.content.Body)))),
+// startGroups divides recipients by group, and schedules their attempts in the background.
+func (f *fanout) startGroups(ctx context.Context, to []*recipient) {
+	if len(to) == 0 {
+		return
+	}
+	groups := map[uint16][]*recipient{}
+	for _, r := range to {
+		group := r.group()
+		groups[group] = append(groups[group], r)
+	}
+	for group, to := range groups {
+		g := &groupFanout{f, group, make(chan struct{}, fanoutAtOnce), make(chan []*recipient, len(to))}
+		go g.deliverAll(ctx, to)
 	}
 }
 
-// deliverAll makes attempts until each recipient has its result. Those that fail during one pause are retried together.
+// deliverAll makes attempts until each recipient has left. Those that fail during one pause are retried together.
 func (g *groupFanout) deliverAll(ctx context.Context, to []*recipient) {
 	var backoff pace.Backoff
 	var pauseEnd time.Time // zero until there is a reason for another attempt
-	waiting := g.startDue(ctx, to)
-	for left := len(to); left > 0; {
+	waiting, moved := g.startDue(ctx, to)
+	for left := len(to) - moved; left > 0; {
 		if len(waiting) > 0 && (ctx.Err() != nil || g.c.transport.Hopeless(ctx) != nil) {
 			for _, r := range waiting {
 				r.end(g.c.transport.TimeIsUp(ctx, r.last, r.unknown))
@@ -64,19 +67,21 @@ func (g *groupFanout) deliverAll(ctx context.Context, to []*recipient) {
 		}
 		select {
 		case some := <-g.returned:
-			failed := slices.DeleteFunc(some, (*recipient).hasEnded)
+			failed := slices.DeleteFunc(some, func(r *recipient) bool { return r.hasLeft })
 			left -= len(some) - len(failed)
 			waiting = append(waiting, failed...)
 		case <-due:
-			waiting = g.startDue(ctx, waiting)
+			waiting, moved = g.startDue(ctx, waiting)
+			left -= moved
 			pauseEnd = time.Time{}
 		case <-done:
 		}
 	}
 }
 
-// startDue starts an attempt for the recipients that need not wait any longer, and returns the others.
-func (g *groupFanout) startDue(ctx context.Context, to []*recipient) (waiting []*recipient) {
+// startDue starts an attempt for the recipients that need not wait any longer, and returns the others. It passes on
+// those that a restore has put into another group, and returns their number.
+func (g *groupFanout) startDue(ctx context.Context, to []*recipient) (waiting []*recipient, passedOn int) {
 	var due, moved []*recipient
 	now := time.Now()
 	for _, r := range to {
@@ -89,16 +94,11 @@ func (g *groupFanout) startDue(ctx context.Context, to []*recipient) (waiting []
 			due = append(due, r)
 		}
 	}
-	if len(moved) > 0 {
-		go func() {
-			g.sendToGroups(ctx, moved)
-			g.returned <- moved
-		}()
-	}
+	g.startGroups(ctx, moved)
 	if len(due) > 0 {
 		go g.attempt(ctx, due)
 	}
-	return waiting
+	return waiting, len(moved)
 }
 
 // attempt tries once to store the message for some recipients. A copy leaves as soon as its own lookup is done.
@@ -118,7 +118,8 @@ func (g *groupFanout) attempt(ctx context.Context, to []*recipient) {
 				prepared <- r
 			default:
 				prepared <- nil
-				g.sendPrepared(ctx, []*recipient{r})
+				g.handOver(ctx, r)
+				g.returned <- []*recipient{r}
 			}
 		}()
 	}
@@ -152,7 +153,7 @@ func gatherRecipients(prepared <-chan *recipient, expected int) (all []*recipien
 	return all, 0
 }
 
-// sendPrepared makes the requests for recipients that have their sessions, which ends their attempt.
+// sendPrepared makes the requests for recipients of the shared body that have their sessions, which ends their attempt.
 func (g *groupFanout) sendPrepared(ctx context.Context, to []*recipient) {
 	defer func() { g.returned <- to }()
 	conn, err := g.c.transport.LeaderOf(ctx, g.group)
@@ -160,34 +161,28 @@ func (g *groupFanout) sendPrepared(ctx context.Context, to []*recipient) {
 		failAll(to, cmp.Or(err, unknown))
 		return
 	}
-	a := fanoutAttempt{g.fanout, g.group, conn}
 	var sharing []*recipient
-	var copying sync.WaitGroup
 	for _, r := range to {
-		r.shared = r.shared && conn.Hello.Capabilities&wire.CapFanout != 0
 		switch {
 		case r.group() != g.group: // A restore has put it into another group.
 		case r.session.incarnation != conn.Hello.Incarnation:
 			r.failAttempt(errs.Unreachable(errs.ErrRestored, ""))
-		case r.shared:
-			sharing = append(sharing, r)
+		case conn.Hello.Capabilities&wire.CapFanout == 0:
+			g.handOver(ctx, r)
 		default:
-			g.copies <- struct{}{}
-			sendCopy := func() {
-				defer func() { <-g.copies }()
-				if err := a.sendCopy(ctx, r); err != nil {
-					r.failAttempt(err)
-				}
-			}
-			if len(to) == 1 { // This is the usual case, and a new goroutine would cost as much as the sealing.
-				sendCopy()
-			} else {
-				copying.Go(sendCopy)
-			}
+			sharing = append(sharing, r)
 		}
 	}
 	if len(sharing) > 0 {
-		a.sendShared(ctx, sharing)
+		fanoutAttempt{g.fanout, g.group, conn}.sendShared(ctx, sharing)
 	}
-	copying.Wait()
+}
+
+// handOver queues a prepared recipient as a copy.
+func (g *groupFanout) handOver(ctx context.Context, r *recipient) {
+	if err := r.queueCopy(ctx); err != nil {
+		r.failAttempt(err)
+		return
+	}
+	r.hasLeft = true
 }

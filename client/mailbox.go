@@ -59,7 +59,9 @@ type mailbox struct {
 	known   *resolved
 	sender  *Sender   // shared by all calls of Client.Send
 	uploads *mailbox  // see forUpload
-	sealers []*sealer // for fan-outs, while none uses them
+	sealers []*sealer // for shared bodies, while none uses them
+
+	patientCopies, hastyCopies *Sender // see copySender
 
 	seenLabels *seenLabels
 	topics     []*subscribers // of the calls of Publish in progress; see subscribers.beginCopy

@@ -40,6 +40,12 @@ func (b *mailbox) takeSealer() (s *sealer) {
 	return s
 }
 
+func (b *mailbox) returnSealer(s *sealer) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.sealers = append(b.sealers, s)
+}
+
 // noteTimes completes the result of a stored message that has options, and warns if it expires sooner than its sender
 // is likely to expect.
 func (b *mailbox) noteTimes(p *Pending) {

@@ -67,6 +67,7 @@ type Pending struct {
 	key      string // the application's key, if keyed
 	tag      [16]byte
 	extra    *sendOptions // options inside the seal, nil if there are none
+	copyOf   *recipient   // nil unless the message is a copy of a fan-out
 	then     func(Sent, error)
 	told     *Pending  // the next message in the sender's list of results
 	since    time.Time // when the first attempt was sent that may have stored it

@@ -24,11 +24,7 @@ type sealer struct {
 
 // seal seals p as the next message. It copies the body, so that the message can be sealed again.
 func (s *sealer) seal(p *Pending, session *sendSession, now time.Time) error {
-	if p.keyed {
-		s.setKeyedID(p, session, now)
-	} else {
-		p.header.ID = wire.CountedID(s.producer, s.counter+1)
-	}
+	s.setID(p, session, now)
 	given := p.body
 	message := envelope.Message{Form: session.form, Body: given}
 	p.extra.copyTo(&message, now)
@@ -40,18 +36,40 @@ func (s *sealer) seal(p *Pending, session *sendSession, now time.Time) error {
 		p.buf, p.body = nil, given
 		return err
 	}
+	s.commitID(p)
+	p.sent.SealedBytes = len(p.sealed)
+	return nil
+}
+
+// setID gives a message the next id, or the one that follows from its key.
+func (s *sealer) setID(p *Pending, session *sendSession, now time.Time) {
+	if p.keyed {
+		s.setKeyedID(p, session, now)
+	} else {
+		p.header.ID = wire.CountedID(s.producer, s.counter+1)
+	}
+}
+
+// commitID uses up the id of a message that is going to be sent.
+func (s *sealer) commitID(p *Pending) {
 	if !p.keyed {
 		s.counter++
 	}
-	p.sent.ID, p.sent.SealedBytes = p.header.ID, len(p.sealed)
-	return nil
+	p.sent.ID = p.header.ID
 }
 
 // sealAgain seals a message in another session, under the id that it has. A keyed id depends on the mailbox's id, so it
 // changes if the mailbox was deleted and made again.
 func (s *sealer) sealAgain(p *Pending, session *sendSession) error {
+	if p.copyOf != nil && p.copyOf.admitted != session { // The copy or the session has come during the repair.
+		return errNotAdmitted
+	}
 	if p.keyed && p.session.mailbox != session.mailbox {
 		s.setKeyedID(p, session, s.c.now())
+	}
+	if p.copyOf != nil {
+		_, err := s.makeHeader(p, session, s.c.now())
+		return err
 	}
 	message := envelope.Message{Form: session.form, Body: p.body}
 	now := s.c.now()

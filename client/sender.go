@@ -47,12 +47,13 @@ func InFlight(batches int) SenderOption { return func(s *Sender) { s.window = ma
 type Sender struct {
 	// The fields that every message needs come first, together, because with many senders that have few messages each,
 	// little of a sender is in the processor's caches.
-	c      *Client
-	box    *mailbox
-	err    error // set if the mailbox's name is not valid
-	window int
-	traced bool                        // each message has a span; those of Client.Send have one already
-	last   atomic.Pointer[sendSession] // the session used last; kept here to save a memory access to the mailbox
+	c             *Client
+	box           *mailbox
+	err           error // set if the mailbox's name is not valid
+	window        int
+	carriesCopies bool                        // all its messages are copies of fan-outs
+	traced        bool                        // each message has a span; those of Client.Send have one already
+	last          atomic.Pointer[sendSession] // the session used last; kept here to save a memory access to the mailbox
 
 	sendBuffer // room for messages, with a lock of its own
 
@@ -249,7 +250,7 @@ func (s *Sender) enqueue(ctx context.Context, p *Pending, now time.Time) error {
 			continue
 		}
 		s.mu.Lock()
-		s.addToBatchLocked(p, now)
+		s.addToBatchLocked(p, len(p.sealed), now)
 		s.sealing.Unlock() // before unlockAndSend, which calls Then functions: no lock may be held then
 		s.unlockAndSend()
 		return nil
@@ -266,10 +267,10 @@ func (s *Sender) newerSession(ctx context.Context, p *Pending, now time.Time) (*
 	return session, err
 }
 
-// addToBatchLocked puts a sealed message into the open batch.
-func (s *Sender) addToBatchLocked(p *Pending, now time.Time) {
+// addToBatchLocked puts a message of up to sealedBytes into the open batch.
+func (s *Sender) addToBatchLocked(p *Pending, sealedBytes int, now time.Time) {
 	limits := s.c.limits()
-	size := len(p.sealed) + wire.ClearHeaderBytes + 64
+	size := sealedBytes + wire.ClearHeaderBytes + 64
 	var b *batch
 	if n := len(s.batches); n > 0 {
 		b = s.batches[n-1]
@@ -344,6 +345,14 @@ func (s *Sender) nextFrame(dst []byte, c *transport.Conn, request uint32) ([]byt
 		s.haltLocked(c)
 		s.unlockAndSend()
 		return dst, nil, false
+	}
+	if s.carriesCopies {
+		sealed := s.sealCopiesLocked(b)
+		if sealed == nil {
+			s.unlockAndSend()
+			return dst, nil, false
+		}
+		defer func() { dropSealed(b.carried, sealed) }()
 	}
 	b.markInFlight()
 	b.sentAt, b.known, b.group = now, s.known, s.group

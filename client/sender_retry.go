@@ -137,6 +137,9 @@ func (s *Sender) failAttemptLocked(p *Pending, e *Error) (again bool) {
 			s.why.addError(e, true)
 		}
 		return true
+	case p.copyOf != nil && p.copyOf.isEarly && !p.unknown: // The fresh listing decides about another attempt.
+		s.endMessageLocked(p, d.err)
+		return false
 	case d.retry == retryNever:
 		s.noteDelayCauseLocked(e) // d.err may be specific to this message
 		s.endMessageLocked(p, d.err)
@@ -317,6 +320,7 @@ func (s *Sender) tryRepair(why trouble) (*transport.Conn, error) {
 	if why.err != nil && why.from != nil {
 		s.c.transport.NoteRoute(group, why.from, why.err)
 	}
+	why.reseal = why.reseal || s.carriesCopies && why.err != nil // That checks the owner again.
 	if why.reseal || s.sealedLongAgo() {
 		if err := s.resealAll(ctx); err != nil {
 			return nil, err
@@ -370,8 +374,8 @@ func (s *Sender) close() {
 
 // resealAll seals every message without a result again, in order and under the same ids.
 func (s *Sender) resealAll(ctx context.Context) error {
-	session, err := s.box.awaitSession(ctx, s.c.now().UnixNano())
-	if err != nil {
+	session, err := s.findSession(ctx)
+	if session == nil || err != nil {
 		return err
 	}
 	s.sealing.Lock()
@@ -389,7 +393,8 @@ func (s *Sender) resealAll(ctx context.Context) error {
 			if err != nil {
 				continue
 			}
-			if err = s.sealer.sealAgain(p, session); err != nil && p.extra.hasOwnRequirements() {
+			if err = s.sealer.sealAgain(p, session); err != nil && err != errNotAdmitted &&
+				p.extra.hasOwnRequirements() {
 				p.extra.over, err = errs.As(sealError(err)), nil // that is this message's affair
 			}
 		}
@@ -412,6 +417,14 @@ func (s *Sender) resealAll(ctx context.Context) error {
 		return sealError(err)
 	}
 	return nil
+}
+
+// findSession returns the session in which the messages are sealed again, or nil if none needs one.
+func (s *Sender) findSession(ctx context.Context) (*sendSession, error) {
+	if s.carriesCopies {
+		return s.admitCopies(ctx)
+	}
+	return s.box.awaitSession(ctx, s.c.now().UnixNano())
 }
 
 // sealedFor is how long a message may wait before it is sealed again. A node refuses one that was sealed five minutes

@@ -48,6 +48,9 @@ func RequireAll() SendOption { return func(p *Pending) { p.options().requireAll 
 // skipped mailboxes are no error without [RequireAll]. A subscriber is not skipped, but fails with [CodeKeyChanged], if
 // its title or its signed name has expired, or if the organisation has signed another key for it.
 //
+// Within a second of an earlier publish, copies leave for its subscribers while the nodes list the present ones. If that
+// listing then fails or leaves no recipient, the error has an unknown outcome, and none of those three codes.
+//
 // A full or paused subscriber is retried until ctx is done, which delays the return. To report it at once, pass
 // [FailFast] and a [Key], and repeat the call later with the same key.
 func (c *Client) Publish(ctx context.Context, topic string, body []byte, opts ...SendOption) (Published, error) {
@@ -60,8 +63,7 @@ func (c *Client) Publish(ctx context.Context, topic string, body []byte, opts ..
 // publish implements Publish, without tracing. It lists the topic's mailboxes, and sends the message to them as a
 // fan-out.
 func (c *Client) publish(ctx context.Context, topic string, body []byte, opts []SendOption) (Published, error) {
-	f := &fanout{c: c, message: Pending{body: body}, turn: make(chan struct{}, 1)}
-	f.message.setOptions(opts)
+	f := newFanout(c, body, opts)
 	if err := f.checkMessage(ctx, nil); err != nil {
 		return Published{}, err
 	}
@@ -70,18 +72,16 @@ func (c *Client) publish(ctx context.Context, topic string, body []byte, opts []
 	}
 	ctx, stop := pace.WithDeadline(ctx)
 	defer stop()
-	listed, err := c.listSubscribers(ctx, topic)
-	if err != nil {
-		return Published{}, err
-	}
-	f.topic = &subscribers{c: c, listed: listed.byName}
+	f.topic = &subscribers{c: c}
 	if o := f.message.extra; o != nil {
 		f.topic.allowed = o.allowed
 	}
-	results, err := f.send(ctx, listed.names)
+	listed, err := f.listWhileSending(ctx, topic)
 	if err != nil {
-		return Published{}, err
+		f.awaitResults(ctx, func(*recipient) {})
+		return f.failPublish(topic, Published{}, err)
 	}
+	results := f.sendToListed(ctx, listed)
 	var p Published
 	requireAll := f.message.extra != nil && f.message.extra.requireAll
 	for _, r := range results {
@@ -96,7 +96,7 @@ func (c *Client) publish(ctx context.Context, topic string, body []byte, opts []
 		}
 	}
 	if len(p.Recipients) == 0 {
-		return p, allSkippedError(p.Skipped)
+		return f.failPublish(topic, p, allSkippedError(p.Skipped))
 	}
 	return p, firstFailure(p.Recipients)
 }
@@ -120,11 +120,13 @@ func (c *Client) Subscribers(ctx context.Context, topic string, allowed ...strin
 	if err != nil {
 		return nil, err
 	}
-	check := &subscribers{c: c, listed: listed.byName, allowed: allowed}
+	check := &subscribers{c: c, allowed: allowed}
 	var all []Subscriber
 	var skipped []FanoutResult
 	for _, name := range listed.names {
-		err := c.retry(ctx, func(ctx context.Context) error { return check.checkListed(ctx, name) })
+		err := c.retry(ctx, func(ctx context.Context) error {
+			return check.checkListed(ctx, name, listed.byName[name])
+		})
 		switch {
 		case err == nil, errors.Is(err, pinstore.ErrLapsed):
 			all = append(all, Subscriber{name, listed.byName[name].id})
@@ -166,25 +168,24 @@ func (c *Client) emitThrottled(e Event, summary string) {
 // subscribers decides who may get the copies of a published message.
 type subscribers struct {
 	c       *Client
-	listed  map[string]listedMailbox // by name, according to the nodes
-	allowed []string                 // see AllowOwners
+	allowed []string // see AllowOwners
 }
 
 // beginCopy returns an error if a mailbox will be skipped anyway, before its keys are fetched. Until done is called, no
 // owner is pinned that admit refuses.
-func (s *subscribers) beginCopy(ctx context.Context, box *mailbox) (done func(), err error) {
-	if err := s.checkListed(ctx, box.name); err != nil {
+func (s *subscribers) beginCopy(ctx context.Context, box *mailbox, listed listedMailbox) (done func(), err error) {
+	if err := s.checkListed(ctx, box.name, listed); err != nil {
 		return nil, err
 	}
-	if known := box.cachedView(); known != nil && known.Ref.ID != s.listed[box.name].id {
+	if known := box.cachedView(); known != nil && known.Ref.ID != listed.id {
 		box.markOutdated(known.Ref) // The name was taken again, and its earlier owner must not decide about the copy.
 	}
 	return s.guardPins(ctx, box), nil
 }
 
 // checkListed returns an error unless the owner that the nodes have listed for a mailbox could get a copy.
-func (s *subscribers) checkListed(ctx context.Context, mailbox string) error {
-	owner := s.listed[mailbox].owner
+func (s *subscribers) checkListed(ctx context.Context, mailbox string, listed listedMailbox) error {
+	owner := listed.owner
 	if owner == s.c.Principal() || slices.Contains(s.allowed, owner) {
 		return nil
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/transport"
@@ -15,6 +16,7 @@ import (
 type subscriberList struct {
 	names  []string // of the mailboxes, sorted
 	byName map[string]listedMailbox
+	began  time.Time // when the client asked for it
 }
 
 type listedMailbox struct {
@@ -28,7 +30,12 @@ func (c *Client) listSubscribers(ctx context.Context, topic string) (list subscr
 	if wire.CheckPattern(topic) != nil {
 		return list, badPattern()
 	}
-	fetch := func(ctx context.Context) (subscriberList, error) { return fetchSubscribers(ctx, c.transport, topic) }
+	fetch := func(ctx context.Context) (subscriberList, error) {
+		began := c.now()
+		list, err := fetchSubscribers(ctx, c.transport, topic)
+		list.began = began
+		return list, err
+	}
 	err = c.retry(ctx, func(ctx context.Context) (err error) {
 		list, err = c.topics.Fresh(ctx, c.transport, topic, fetch)
 		return err

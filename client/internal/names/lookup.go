@@ -39,6 +39,14 @@ func (d *Directory) newLookup(name, mailbox string) (q lookup, err *errs.Error) 
 	return q, err
 }
 
+// Remembered is a context with which the checks of an owner never wait for the cluster.
+type Remembered struct{ context.Context }
+
+var errNotRemembered = errs.Unreachable(nil, "the statements must be fetched")
+
+// WithoutFetching returns a context in which a check fails if it would have to ask the cluster.
+func WithoutFetching(ctx context.Context) *Remembered { return &Remembered{Context: ctx} }
+
 // findStatements returns the verified statements for a lookup. If the cluster cannot be asked, it returns those that it
 // remembers, with the error.
 func (d *Directory) findStatements(ctx context.Context, q lookup) (keys, titles []*org.Statement, failed *errs.Error) {
@@ -49,6 +57,9 @@ func (d *Directory) findStatements(ctx context.Context, q lookup) (keys, titles 
 	titles = known.titlesFor(q, fresh)
 	if fresh(known.at) && !mayBeBack && q.enough(known.keys, titles) {
 		return known.keys, titles, nil
+	}
+	if _, ok := ctx.(*Remembered); ok {
+		return nil, nil, errNotRemembered
 	}
 	ctx, stop := context.WithTimeout(ctx, q.timeout)
 	defer stop()

@@ -1,0 +1,134 @@
+package client
+
+import (
+	"context"
+
+	"github.com/sealmq/sealmq/client/internal/errs"
+	"github.com/sealmq/sealmq/wire"
+)
+
+// How a sender carries the copies of fan-outs: a copy has its ID and its header like any message, but no bytes of its
+// own. It is sealed for each frame, from the one body that its fan-out has. Memory therefore does not grow with the
+// number of mailboxes, and a copy that waits for a full mailbox takes no room from others.
+
+// copySender returns the sender that the mailbox has for copies. Those with [FailFast] have their own, in which no
+// message waits for room in the mailbox.
+func (b *mailbox) copySender(failFast bool) *Sender {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	s := &b.patientCopies
+	if failFast {
+		s = &b.hastyCopies
+	}
+	if *s == nil {
+		*s = newCopySender(b)
+	}
+	return *s
+}
+
+func newCopySender(b *mailbox) *Sender {
+	s := newSender(b.c, b)
+	s.order.concurrent, s.carriesCopies = true, true
+	return s
+}
+
+// addCopy puts a copy into a batch. It never waits.
+func (s *Sender) addCopy(p *Pending, session *sendSession) error {
+	now := s.c.now()
+	if p.mayBeForgotten(now) {
+		return errForgotten
+	}
+	s.sealing.Lock()
+	if !p.keyed || p.copyOf.named != session.mailbox.ID {
+		s.sealer.setID(p, session, now)
+	}
+	if _, err := s.sealer.makeHeader(p, session, now); err != nil {
+		s.sealing.Unlock()
+		return err
+	}
+	s.sealer.commitID(p)
+	content := p.copyOf.contentFor(session)
+	s.mu.Lock()
+	s.addToBatchLocked(p, content.MaxSealedLen(), now)
+	s.sealing.Unlock()
+	s.unlockAndSend()
+	return nil
+}
+
+// sealCopiesLocked seals the copies of a batch for one frame, and returns their memory. If that fails for one, it handles
+// the failure and returns nil.
+func (s *Sender) sealCopiesLocked(b *batch) *buffer {
+	buf := takeBuffer(b.bytes)
+	var header [wire.ClearHeaderMaxBytes]byte
+	for _, p := range b.items {
+		if p.ended {
+			continue
+		}
+		start := len(buf.b)
+		sealed, err := p.session.Seal(buf.b, wire.AppendClearHeader(header[:0], &p.header), p.copyOf.contentFor(p.session))
+		if err != nil {
+			if s.failAttemptLocked(p, errs.As(sealError(err))) {
+				s.haltLocked(s.conn)
+			}
+			dropSealed(b.items, buf)
+			s.cleanUpBatchLocked(b)
+			return nil
+		}
+		buf.b = sealed
+		p.sealed, p.sent.SealedBytes = sealed[start:], len(sealed)-start
+	}
+	return buf
+}
+
+// dropSealed frees the sealed bytes of copies.
+func dropSealed(copies []*Pending, buf *buffer) {
+	for _, p := range copies {
+		p.sealed = nil
+	}
+	buf.recycle()
+}
+
+// admitCopies repeats the checks of the mailbox's owner for each copy, and ends those that are refused. It returns the
+// session for the others, or nil if none is left.
+func (s *Sender) admitCopies(ctx context.Context) (common *sendSession, _ error) {
+	for _, r := range s.listCopies() {
+		session, err := r.findSession(ctx, nil)
+		if err == nil && r.isEarly && session.mailbox.ID != r.listed.id {
+			err = errs.New(CodeNotFound, nil, "the mailbox was deleted")
+		}
+		switch {
+		case err == nil:
+			r.admitted, common = session, session
+		case errs.As(err).Retryable:
+			return nil, err
+		default:
+			s.refuseCopy(&r.Pending, errs.As(err))
+		}
+	}
+	return common, nil
+}
+
+// listCopies returns the copies that have no result.
+func (s *Sender) listCopies() (all []*recipient) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, b := range s.batches {
+		for _, p := range b.items {
+			if !p.ended {
+				p.copyOf.doubtSubscriber(p.last)
+				all = append(all, p.copyOf)
+			}
+		}
+	}
+	return all
+}
+
+func (s *Sender) refuseCopy(p *Pending, e *Error) {
+	s.mu.Lock()
+	defer s.unlock()
+	s.endMessageLocked(p, errs.WithOutcome(e, p.unknown))
+	s.cleanUpBatchLocked(p.batch)
+}
+
+// errNotAdmitted makes a repair begin again, because a copy has not checked the owner of the session.
+var errNotAdmitted = errs.Unreachable(nil, "the session with the mailbox has changed")
