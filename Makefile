@@ -327,6 +327,9 @@ bench-peers: build ## the same load on SealMQ and other brokers by turns, for ab
 	$(COMPARE) --out $(CURDIR)/bin/peers-cloud.json $(PEERS) $(NATS) --workloads single $(CLOUD)
 	@$(MAKE) --no-print-directory -o build bench-readme
 
+bench-topics: build ## the part of bench-peers that compares Publish, Fanout, a Sender for each subscriber and NATS, for about a minute a round
+	$(COMPARE) --out $(CURDIR)/bin/peers-topics.json $(PEERS) --peers nats-r3-default --workloads topics
+
 bench-readme: build ## the part of bench-peers with the README's table and the calls of services, for about 5 minutes a round
 	$(COMPARE) --out ../results/calls.json $(PEERS) --peers nats-r3-default --workloads calls
 	$(COMPARE) --out ../results/peers.json $(PEERS) $(README_PEERS) --workloads topic-10,e2e,latency,send
@@ -385,5 +388,5 @@ fuzz: ## every fuzz target for ten seconds on one CPU; FUZZTIME= for another tim
 	  xargs -n 2 -P "$$(getconf _NPROCESSORS_ONLN)" sh -c \
 	  '$(GO) test -vet=off -run "^$$" -fuzz "^$$1$$" -fuzztime $(FUZZTIME) -parallel 1 "$$0" || { echo "$$1 has failed" >&2; exit 1; }'
 
-.PHONY: help ci release-check lint test-repo build packages test-packages vulns demo test test-race test-full test-tools test-outbox test-pipeline pipeline-tools test-js python-tools python-package test-python test-guides test-pip test-frameworks bench-python conformance lies lies-planted interop interop-python test-java docs chart test-deploy browser check promises claims bench bench-peers bench-readme generate prove prove-sample sim sim-years sim-exact sim-planted stores soak fuzz
+.PHONY: help ci release-check lint test-repo build packages test-packages vulns demo test test-race test-full test-tools test-outbox test-pipeline pipeline-tools test-js python-tools python-package test-python test-guides test-pip test-frameworks bench-python conformance lies lies-planted interop interop-python test-java docs chart test-deploy browser check promises claims bench bench-peers bench-topics bench-readme generate prove prove-sample sim sim-years sim-exact sim-planted stores soak fuzz
 .DEFAULT_GOAL := help

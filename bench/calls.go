@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -37,8 +38,27 @@ type Topic struct {
 	Handlers []func(body []byte)
 	// Shared lets the subscribers share one stored body. It changes nothing on a broker that always does that.
 	Shared bool
+	// Route selects the publisher's call. Only SealMQ has more than one.
+	Route Route
 	// Fail is called if a subscription fails.
 	Fail func(error)
+}
+
+// Route is a way to give every subscriber a copy. Its value ends the name of a workload.
+type Route string
+
+const (
+	// ViaPublish publishes to the topic.
+	ViaPublish Route = ""
+	// ViaFanout names the subscribers' mailboxes in one call, and so needs no listing.
+	ViaFanout Route = "-fanout"
+	// ViaSenders has a sender for each mailbox, and waits for all copies. It shows what the copies alone cost.
+	ViaSenders Route = "-senders"
+)
+
+// PeerWorkload returns the workload that another broker runs beside one of SealMQ. Its publish stands for all routes.
+func PeerWorkload(name string) string {
+	return strings.TrimSuffix(strings.TrimSuffix(name, string(ViaFanout)), string(ViaSenders))
 }
 
 // RequestTarget is a broker with stored requests and replies.
@@ -69,14 +89,25 @@ const (
 	fillers = 512
 )
 
+// TopicWorkloads returns the workloads that compare the routes, with ten subscribers and with one.
+func TopicWorkloads() (all []Workload) {
+	for _, subscribers := range []int{10, 1} {
+		for _, route := range []Route{ViaPublish, ViaSenders, ViaFanout} {
+			name := fmt.Sprint("topic-", subscribers, route)
+			all = append(all, newCalls(name, publishes(subscribers, Topic{Route: route})))
+		}
+	}
+	return all
+}
+
 // CallWorkloads returns the workloads for a [CallTarget]. Those that leave a backlog come last.
 func CallWorkloads() []Workload {
 	all := []Workload{
 		newCalls("request-separate", requests(false)), newCalls("request-shared", requests(true)),
-		newCalls("topic-10", publishes(10, false)), newCalls("topic-10-shared", publishes(10, true)),
-		newCalls("topic-1", publishes(1, false)),
-		newCalls("send-16", waitingSends(callers)), newCalls("send-128", waitingSends(128)),
+		newCalls("topic-10-shared", publishes(10, Topic{Shared: true})),
 	}
+	all = append(all, TopicWorkloads()...)
+	all = append(all, newCalls("send-16", waitingSends(callers)), newCalls("send-128", waitingSends(128)))
 	receives := newCalls("receive-16", singleReceives)
 	receives.Fills = true
 	return append(all, receives)
@@ -198,12 +229,13 @@ func singleReceives(ctx context.Context, t CallTarget, l *callLoad) (*Report, er
 
 // publishes measures goroutines of one client that each wait for their publish. A copy counts when its subscriber gets
 // it for the first time, and the latency is that of the call. Every copy must arrive.
-func publishes(subscribers int, shared bool) func(context.Context, CallTarget, *callLoad) (*Report, error) {
+func publishes(subscribers int, kind Topic) func(context.Context, CallTarget, *callLoad) (*Report, error) {
 	return func(ctx context.Context, t CallTarget, l *callLoad) (*Report, error) {
 		l.o.Mailboxes = subscribers
 		calls, copies := newMeter(l.o.Runs), l.meters[0]
 		var delivered atomic.Int64
-		topic := Topic{Shared: shared, Fail: l.fail}
+		topic := kind
+		topic.Fail = l.fail
 		for range subscribers {
 			var got arrivals
 			topic.Handlers = append(topic.Handlers, func(body []byte) {

@@ -131,8 +131,10 @@ func (d *Deployment) Queue(ctx context.Context, name string) (*Queue, error) {
 
 // Topic implements [CallTarget].
 func (d *Deployment) Topic(ctx context.Context, name string, t Topic) (Call, error) {
+	var mailboxes []string
 	for i, handle := range t.Handlers {
 		mailbox := client.MailboxSpec{Name: spreadName(fmt.Sprint(name, ".subscriber-", i), i)}
+		mailboxes = append(mailboxes, mailbox.Name)
 		if t.Shared {
 			mailbox.Settings = []client.Setting{client.OpensSetting(client.OpensShared)}
 		}
@@ -149,10 +151,42 @@ func (d *Deployment) Topic(ctx context.Context, name string, t Topic) (Call, err
 	}
 	topic := name + ".>"
 	publisher, err := d.startService(ctx, name+"-publisher", client.MailboxSpec{}, topic)
+	if err != nil {
+		return nil, err
+	}
+	switch t.Route {
+	case ViaSenders:
+		return newSendToEach(publisher, mailboxes), nil
+	case ViaFanout:
+		return func(ctx context.Context, body []byte) error {
+			_, err := publisher.Fanout(ctx, mailboxes, body)
+			return err
+		}, nil
+	}
 	return func(ctx context.Context, body []byte) error {
 		_, err := publisher.Publish(ctx, topic, body)
 		return err
-	}, err
+	}, nil
+}
+
+// newSendToEach returns a call that hands a body to a sender for each mailbox, and then waits for all of them.
+func newSendToEach(c *client.Client, mailboxes []string) Call {
+	var senders []*client.Sender
+	for _, mailbox := range mailboxes {
+		senders = append(senders, c.Sender(mailbox))
+	}
+	return func(ctx context.Context, body []byte) error {
+		copies := make([]*client.Pending, len(senders))
+		for i, s := range senders {
+			copies[i] = s.Send(ctx, body)
+		}
+		for _, pending := range copies {
+			if _, err := pending.Wait(ctx); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
 }
 
 // Callers implements [RequestTarget].

@@ -40,21 +40,17 @@ type comparison struct {
 	ours    []*bench.Report
 }
 
-// baselines has, for some workloads, another workload on SealMQ that it is compared with.
-var baselines = map[string]string{"topic-1": "send-16", "request-shared": "request-separate"}
+// baselines has, for some workloads, other workloads on SealMQ that it is compared with.
+var baselines = map[string][]string{
+	"topic-10": {"topic-10-senders"}, "topic-10-fanout": {"topic-10-senders"},
+	"topic-1": {"topic-1-senders", "send-16"}, "topic-1-fanout": {"topic-1-senders"},
+	"request-shared": {"request-separate"},
+}
 
-// row identifies one row of the result.
+// row identifies one row of the result. Its peer is a broker, or one of the workload's baselines.
 type row struct {
 	peer, workload  string
 	size, mailboxes int
-}
-
-// opponent returns what SealMQ is compared with in a row: a peer, or another workload on SealMQ.
-func (r row) opponent() string {
-	if r.peer == ours {
-		return baselines[r.workload]
-	}
-	return r.peer
 }
 
 func compare(ctx context.Context, args []string) error {
@@ -70,7 +66,7 @@ func compare(ctx context.Context, args []string) error {
 	f.StringVar(&c.sealmq, "sealmq", defaultSealMQ, "path of the sealmq `binary`")
 	names := f.String("peers", strings.Join(brokers, ","), "`names` of the peers, which may include no-broker")
 	workloads := f.String("workloads", "e2e,latency,send",
-		"`names` of the workloads, run in this order; sends leave a backlog; calls stands for several")
+		"`names` of the workloads, run in this order; sends leave a backlog; calls and topics stand for several")
 	sizes := f.String("sizes", "1024", "body sizes in `bytes`")
 	mailboxes := f.String("mailboxes", "4", "`numbers` of mailboxes")
 	f.IntVar(&c.rounds, "rounds", 5, "number of `times` to repeat each measurement")
@@ -153,15 +149,31 @@ func (c *comparison) measureAll(ctx context.Context) error {
 				}
 			}
 		}
+		reverseTopics(c.workloads)
 	}
 	return nil
 }
 
-// workloadsOf returns the workloads that a system runs by turns with others. SealMQ leaves out a workload if none of
-// these peers supports it, but another peer of the comparison does.
+// reverseTopics reverses each series of topic workloads. They are compared with each other on one cluster, so none may
+// always have the newer nodes. They leave no backlog, which makes any order valid.
+func reverseTopics(workloads []string) {
+	start := 0
+	for i, name := range workloads {
+		if !strings.HasPrefix(name, "topic-") {
+			slices.Reverse(workloads[start:i])
+			start = i + 1
+		}
+	}
+	slices.Reverse(workloads[start:])
+}
+
+// workloadsOf returns the workloads in which a system is compared with others. SealMQ leaves out a workload if none
+// of these peers supports it, but another peer of the comparison does.
 func (c *comparison) workloadsOf(name string, turns []string) []string {
 	return slices.DeleteFunc(slices.Clone(c.workloads), func(workload string) bool {
-		supports := func(name string) bool { return name != ours && findPeer(name).supports(workload) }
+		supports := func(name string) bool {
+			return name != ours && findPeer(name).supports(bench.PeerWorkload(workload))
+		}
 		if name != ours {
 			return !supports(name)
 		}
@@ -189,19 +201,24 @@ func (c *comparison) measure(ctx context.Context, round int, names []string, siz
 			reports[row{name, all[i].Workload, size, mailboxes}] = &all[i]
 		}
 	}
+	reportOf := func(name, workload string) *bench.Report {
+		return reports[row{name, workloadOn(name, workload), size, mailboxes}]
+	}
 	for _, name := range names {
 		for _, workload := range c.workloadsOf(name, names) {
-			r, own := row{name, workload, size, mailboxes}, reports[row{ours, workload, size, mailboxes}]
+			r, own := row{name, workload, size, mailboxes}, reportOf(ours, workload)
 			switch {
-			case reports[r] == nil:
+			case reportOf(name, workload) == nil:
 				c.miss(r, failures[name])
 			case name == ours:
 				c.ours = append(c.ours, own)
-				if baseline := reports[row{ours, baselines[workload], size, mailboxes}]; baseline != nil {
-					c.add(r, bench.Round{Ours: own, Peer: baseline}, round)
+				for _, r.peer = range baselines[workload] {
+					if baseline := reportOf(ours, r.peer); baseline != nil {
+						c.add(r, bench.Round{Ours: own, Peer: baseline}, round)
+					}
 				}
 			case own != nil:
-				c.add(r, bench.Round{Ours: own, Peer: reports[r]}, round)
+				c.add(r, bench.Round{Ours: own, Peer: reportOf(name, workload)}, round)
 			}
 		}
 	}
@@ -218,7 +235,7 @@ func (c *comparison) add(r row, pair bench.Round, round int) {
 	c.rows[r] = append(c.rows[r], pair)
 	v := bench.NewVersusRow(r.workload, r.peer, "", []bench.Round{pair})
 	fmt.Fprintf(os.Stderr, "round %d of %d: %s, %d B, %d mailboxes: %.0f, %s %.0f, ratio %.2f\n", round+1, c.rounds,
-		v.Workload, r.size, pair.Ours.Settings.Mailboxes, v.OursMedian, r.opponent(), v.PeerMedian, v.RatioMedian)
+		v.Workload, r.size, pair.Ours.Settings.Mailboxes, v.OursMedian, r.peer, v.PeerMedian, v.RatioMedian)
 }
 
 // A sender has at most maxInFlight messages and maxInFlightBytes in flight. With more bytes, four senders would exceed
@@ -249,13 +266,27 @@ func (c *comparison) loadFlags(workloads []string, size, mailboxes int) (flags [
 	return flags
 }
 
+// workloadOn returns what a system runs for a workload of the comparison.
+func workloadOn(name, workload string) string {
+	if name == ours {
+		return workload
+	}
+	return bench.PeerWorkload(workload)
+}
+
 // command returns the command that runs workloads on a system. The machine is measured only before SealMQ's.
 func (c *comparison) command(name string, workloads []string, size, mailboxes int) []string {
 	own := "--machine=false"
 	if name == ours {
 		own = "--sealmq=" + c.sealmq
 	}
-	command := []string{c.self, "run", name, strings.Join(workloads, ","), own}
+	var runs []string
+	for _, workload := range workloads {
+		if run := workloadOn(name, workload); !slices.Contains(runs, run) {
+			runs = append(runs, run)
+		}
+	}
+	command := []string{c.self, "run", name, strings.Join(runs, ","), own}
 	return append(command, c.loadFlags(workloads, size, mailboxes)...)
 }
 
@@ -264,7 +295,7 @@ func (c *comparison) command(name string, workloads []string, size, mailboxes in
 func (c *comparison) miss(r row, err error) {
 	why := fmt.Sprint(err)
 	for line := range strings.Lines(why) {
-		if rest, ok := strings.CutPrefix(strings.TrimPrefix(line, "peers: "), r.workload+": "); ok {
+		if rest, ok := strings.CutPrefix(strings.TrimPrefix(line, "peers: "), workloadOn(r.peer, r.workload)+": "); ok {
 			why = strings.TrimSpace(rest)
 			break
 		}
@@ -307,7 +338,7 @@ func (c *comparison) report() error {
 	v.RoundTripUS, v.FsyncDelayUS = c.ours[0].Settings.RoundTripUS, c.ours[0].Settings.FsyncDelayUS
 	for _, l := range c.order {
 		rounds := c.rows[l]
-		if l.peer == ours {
+		if findPeer(l.peer) == nil {
 			v.Within = append(v.Within, bench.NewWithinRows(rounds)...)
 			continue
 		}

@@ -79,6 +79,8 @@ func (p *peer) supports(workload string) bool {
 	switch {
 	case workload == bench.DrainPriorities:
 		return p.priorities
+	case workload != bench.PeerWorkload(workload):
+		return p.name == ours
 	case strings.HasPrefix(workload, "request-"):
 		return p.requests
 	case slices.ContainsFunc(bench.CallWorkloads(), func(w bench.Workload) bool { return w.Name == workload }):

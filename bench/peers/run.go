@@ -172,14 +172,17 @@ func rest(ctx context.Context, workload string) {
 // defaultBacklog is the size of the bodies that are drained. The slowest peer needs about 20 s to fill and drain it.
 const defaultBacklog = 64 << 20
 
-// splitWorkloads returns the names in a list, in which "calls" stands for all of [bench.CallWorkloads].
+// workloadSets are the names that stand for several workloads.
+var workloadSets = map[string][]bench.Workload{"calls": bench.CallWorkloads(), "topics": bench.TopicWorkloads()}
+
+// splitWorkloads returns the names in a list, with the members of each of the [workloadSets] in its place.
 func splitWorkloads(list string) (names []string) {
 	for name := range strings.SplitSeq(list, ",") {
-		if name != "calls" {
+		if workloadSets[name] == nil {
 			names = append(names, name)
 			continue
 		}
-		for _, w := range bench.CallWorkloads() {
+		for _, w := range workloadSets[name] {
 			names = append(names, w.Name)
 		}
 	}
