@@ -360,6 +360,7 @@ sim: ## whole clusters through faults in simulated time, for two or three CPU mi
 	  $(if $(FOR),-for $(FOR)) $(if $(CUTS),-cuts $(CUTS)) $(if $(JOBS),-jobs $(JOBS)) $(if $(KEEP_GOING),-keep-going))
 	$(if $(SEED)$(PROFILE)$(FROM)$(SEEDS)$(FOR)$(CUTS),,@$(MAKE) --no-print-directory sim PROFILE=months)
 	$(if $(SEED)$(PROFILE)$(FROM)$(SEEDS)$(FOR)$(CUTS),,@$(MAKE) --no-print-directory sim PROFILE=stalls)
+	$(if $(SEED)$(PROFILE)$(FROM)$(SEEDS)$(FOR)$(CUTS),,@$(MAKE) --no-print-directory sim PROFILE=topics)
 	$(if $(SEED)$(PROFILE)$(FROM)$(SEEDS)$(FOR)$(CUTS),,@$(MAKE) --no-print-directory sim-years)
 
 sim-years: ## ten years of one cluster, crossed in hops; SEED= for other years; YEARS= or HOPS= (more in each year) for more

@@ -68,7 +68,7 @@ var arrows = map[string][]string{
 	"test/harness":       {"manage/renewal"},
 	"test/prove":         {}, // tests only: they take a real cluster apart
 	"test/repo":          {}, // tests only
-	"test/sim":           {"test/sim/months", "test/sim/stalls", "test/sim/workload"},
+	"test/sim":           {"test/sim/months", "test/sim/stalls", "test/sim/topics", "test/sim/workload"},
 	"test/sim/bubble":    {"envelope"},
 	"test/sim/checkup":   {"manage/ops"},
 	"test/sim/exact":     {"test/sim/overlay"},
@@ -83,6 +83,7 @@ var arrows = map[string][]string{
 	"test/sim/simdisk":     {"internal/sys/files"},
 	"test/sim/simnet":      {"internal/sys/network", "test/sim/bubble"},
 	"test/sim/stalls":      {"test/sim/world"},
+	"test/sim/topics":      {"test/sim/world"},
 	"test/sim/workload": {
 		"manage/rekey", "manage/renewal", "manage/undo", "test/sim/model", "test/sim/world",
 	},

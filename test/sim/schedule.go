@@ -78,6 +78,9 @@ var monthsProfile = profile{name: "months", nodes: 1, groups: 2}
 // stallsProfile runs package stalls instead of the faults and the workload.
 var stallsProfile = profile{name: "stalls", nodes: 3, groups: 2}
 
+// topicsProfile runs package topics instead of the faults and the workload.
+var topicsProfile = profile{name: "topics", nodes: 3, groups: 2}
+
 // longestPause bounds the pause before a fault, and the time for which a node stays down.
 func (p profile) longestPause() time.Duration {
 	if p.hasty {
@@ -92,7 +95,8 @@ func profileOf(name string, seed uint64) (profile, error) {
 		return rotation[seed%uint64(len(rotation))].vary(seed), nil
 	}
 	var names []string
-	for _, p := range append(slices.Clone(rotation), monthsProfile, stallsProfile, serviceProfile, smokeProfile) {
+	others := []profile{monthsProfile, stallsProfile, topicsProfile, serviceProfile, smokeProfile}
+	for _, p := range slices.Concat(rotation, others) {
 		if p.name == name {
 			return p.vary(seed), nil
 		}

@@ -18,6 +18,7 @@ import (
 	"github.com/sealmq/sealmq/test/sim/bubble"
 	"github.com/sealmq/sealmq/test/sim/months"
 	"github.com/sealmq/sealmq/test/sim/stalls"
+	"github.com/sealmq/sealmq/test/sim/topics"
 	"github.com/sealmq/sealmq/test/sim/world"
 )
 
@@ -65,8 +66,11 @@ func TestSchedule(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // as in a batch, whose failure this run may repeat
 	c := world.Config{Seed: seed, Nodes: p.nodes, Groups: p.groups, Zones: p.zones, Trace: openTrace(t)}
 	c.Changing, c.Credentials = p.load.Membership, world.DrawCredentials(seed)
-	if p.name == monthsProfile.name {
+	switch p.name {
+	case monthsProfile.name:
 		months.Configure(&c)
+	case topicsProfile.name:
+		topics.Configure(&c)
 	}
 	hash := sha256.New()
 	if *hashFlag {
@@ -110,6 +114,7 @@ type ownRun struct {
 var ownRuns = map[string]ownRun{
 	monthsProfile.name: {months.Run, months.EventPrefix, defaultSeeds},
 	stallsProfile.name: {stalls.Run, stalls.EventPrefix, 2},
+	topicsProfile.name: {topics.Run, topics.EventPrefix, 4},
 }
 
 // runToEnd returns when a schedule has ended, or as soon as it has failed.

@@ -69,6 +69,9 @@ func (id *Identity) Options() client.Options {
 	return id.OnHost(client.FromContext(tree.ContextFile(id.world.Dir)).As(id.Name))
 }
 
+// Host returns the host from which the identity dials.
+func (id *Identity) Host() *simnet.Host { return id.host }
+
 // OnHost returns a copy of options that dials from the identity's host.
 func (id *Identity) OnHost(o client.Options) client.Options {
 	o.Dial, o.Logger = id.host.Dial, id.world.logger(id.Name, nil)
