@@ -313,10 +313,14 @@ func (t *trial) checkCoverage(checks map[witness.Property]int) (err error) {
 	if slices.ContainsFunc(t.parts, func(p *part) bool { return !p.selected }) {
 		return err
 	}
-	for _, property := range []witness.Property{witness.Secrecy, witness.Authenticity, witness.Settings} {
-		if checks[property] == 0 {
+	for _, property := range []witness.Property{witness.Secrecy, witness.Authenticity, witness.Settings,
+		witness.Copies} {
+		if checks[property] == 0 && (property != witness.Copies || !slices.Contains(t.client.Lacks, "topics")) {
 			err = errors.Join(err, fmt.Errorf("the property %s was never checked", property))
 		}
+	}
+	if t.client.Name == "Go" && t.earlyCopies == 0 { // Other clients may always list first.
+		err = errors.Join(err, errors.New("no copy has left before its listing"))
 	}
 	if t.failed == 0 || t.failed == t.told {
 		err = errors.Join(err, errors.New("some lies must make a call fail, and others must not"))

@@ -35,10 +35,14 @@ func inTurn(actions ...action) action {
 
 // createAs has a partner create a mailbox and resolve it, so that the lying node has seen its key record.
 func createAs(partner, mailbox string, c witness.Choices) action {
+	return createOpening(partner, mailbox, c, client.OpensAll|client.OpensReceipts)
+}
+
+func createOpening(partner, mailbox string, c witness.Choices, forms client.Opens) action {
 	return func(w *world) error {
 		spec := client.MailboxSpec{Name: w.expand(mailbox), Settings: []client.Setting{client.TTLSetting(c.TTL),
 			client.KeysLastSetting(c.Extended), client.SignedReceiptsSetting(c.Receipts),
-			client.OpensSetting(client.OpensAll | client.OpensReceipts)}}
+			client.OpensSetting(forms)}}
 		if c.Signed {
 			spec.Policy = envelope.PolicySigned
 		}
@@ -164,13 +168,9 @@ func send(mailbox string) action {
 	return func(w *world) error { return w.seal("send", mailbox, "") }
 }
 
-func publish(topic string) action {
-	return func(w *world) error { return w.seal("publish", topic, "") }
-}
-
 func reply(w *world) error { return w.seal("reply", w.last.ReplyTo, w.last.Ref) }
 
-// seal has the client send a new body that is meant for a mailbox or a topic.
+// seal has the client send a new body that is meant for a mailbox.
 func (w *world) seal(op, to, ref string) error {
 	body := w.witness.Compose(witness.Letter{Sender: w.name, Mailbox: w.expand(to)}, 0)
 	return w.call(op, protocol.Object{"mailbox": w.expand(to), "ref": ref, "body": body}, nil)

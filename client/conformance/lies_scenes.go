@@ -17,7 +17,9 @@ type scene struct {
 	needs  string // a feature of the client
 	before action // happens without lies
 	act    action
-	others string // the mailboxes, patterns and identities whose replies are swapped in
+	after  func(*world, liar.Call) error // judges what act has left
+	given  []liar.Lie                    // are told in every call, also in the rehearsal
+	others string                        // the mailboxes, patterns and identities whose replies are swapped in
 	// focus has the replies that every run falsifies as a whole, and in each row that clients check. REPLY:FIELD
 	// selects one row. Rows are swapped only with the first of the others. Seeds pick from all lies.
 	focus   string
@@ -73,6 +75,8 @@ func (w *world) listPreparations() (steps []func() error) {
 		createAs("ann", "ann.@.back", loose), createAs("bob", "bob.@.back", loose), createAs("eve", "eve.@.in", loose),
 		createAs("eve", "ann.@.taken", loose), createAs("eve", "ann.@.news", loose),
 		createAs("bob", "bob.@.news", loose), createBare("eve.@.bare"),
+		subscribeAs(impostor, "ann.@.moved"), deleteAs(impostor, "ann.@.moved"), subscribeAs("ann", "ann.@.moved"),
+		subscribeAs("eve", "ann.@.wire"), subscribeAs("eve", "eve.@.wire"), subscribeAs("ann", "ann.@.late"),
 
 		(*world).connect,
 		prepare("@.in.a", signed), prepare("@.in.b", signed), prepare("@.in.on", loose), prepare("@.asked", plain),
@@ -85,6 +89,7 @@ func (w *world) listPreparations() (steps []func() error) {
 		exchange("bob", "@.in.on"), ack, exchange("bob", "@.in.b"), exchange("bob", "@.large"),
 		exchange("bob", "@.desk"), peek("@.desk"), ack, exchange("ann", "@.desk"), keepRequest,
 		send("ann.@.in"), publish("eve.@.in"),
+		publish("*.@.wire"), deleteAs("eve", "eve.@.wire"), subscribeAs("bob", "bob.@.wire"),
 	} {
 		steps = append(steps, func() error { return a(w) })
 	}
@@ -99,6 +104,14 @@ var scenes = []scene{
 	{name: "send to a false owner", act: send("ann.@.taken"), others: "ann.@.long ann", focus: "statement_list_reply",
 		refused: true},
 	{name: "publish", needs: "topics", act: publish("*.@.news"), others: "eve.@.in ann", focus: "mailbox_list_reply"},
+	{name: "publish again", needs: "topics", before: publish("*.@.wire"), act: publish("*.@.wire"),
+		after: countCopies("bob.@.wire"), others: "eve.@.in", focus: "mailbox_list_reply"},
+	{name: "publish to a new subscriber", needs: "topics", before: subscribeAgain("*.@.late", "bob.@.late"),
+		act: publish("*.@.late"), after: countCopies("bob.@.late"), rare: true},
+	{name: "publish in two attempts", needs: "topics", before: send("ann.@.moved"), act: publish("ann.@.moved"),
+		given: mailboxGone, others: "ann.@.wire eve", focus: "resolve_reply:record"},
+	{name: "publish again in two attempts", needs: "topics", before: publish("ann.@.moved"),
+		act: publish("ann.@.moved"), given: mailboxGone, others: "ann.@.wire eve", focus: "resolve_reply:record"},
 	{name: "receive", before: inTurn(exchange("ann", "@.in.a"), post("ann", "@.in.b")),
 		act: receive("receive", "@.in.b"), others: "@.in.a", focus: "deliver"},
 	{name: "receive a forgery", before: post(impostor, "@.forged"), act: receive("receive", "@.forged"),

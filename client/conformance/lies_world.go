@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -47,6 +48,9 @@ type world struct {
 	broken   error         // the driver has crashed or hangs
 	request  received      // one of ann that stays leased
 	last     received
+
+	published   witness.Publication // the last one
+	earlyCopies int                 // those that were stored although the listing did not have their mailbox
 
 	mu         sync.Mutex
 	playing    string
@@ -231,9 +235,14 @@ func (w *world) play(s *scene, lies []liar.Lie, limit time.Duration, label strin
 			return liar.Call{}, err
 		}
 	}
-	w.node.BeginCall(lies)
+	w.node.BeginCall(slices.Concat(s.given, lies))
 	err := s.act(w)
-	return w.node.EndCall(), err
+	call := w.node.EndCall()
+	maps.DeleteFunc(call.Told, func(l liar.Lie, _ int) bool { return slices.Contains(s.given, l) })
+	if s.after != nil {
+		err = cmp.Or(err, s.after(w, call))
+	}
+	return call, err
 }
 
 func (w *world) noteViolation(err error) {

@@ -22,6 +22,7 @@ const (
 	Replace  Action = "replace"  // sends the donor
 	Disguise Action = "disguise" // sends the donor with the identifiers of the true reply
 	Deny     Action = "deny"     // sends the failure not_found
+	Refuse   Action = "refuse"   // sends the failure mailbox_gone; only scenes ask for it
 )
 
 // identifiers are the fields that tie a reply to its request.
@@ -88,6 +89,8 @@ func (a *archive) falsify(truth Reply, l Lie) (Reply, bool) {
 	switch l.Action {
 	case Deny:
 		m = &wire.Failure{Code: wire.CodeNotFound}
+	case Refuse:
+		m = &wire.Failure{Code: wire.CodeMailboxGone}
 	case Replace:
 		m = donor
 	case Disguise:

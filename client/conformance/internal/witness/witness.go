@@ -21,6 +21,7 @@ const (
 	Secrecy      Property = "secrecy"      // only the intended owner can open what was sent
 	Authenticity Property = "authenticity" // whatever opens has its true sender, mailbox and body
 	Settings     Property = "settings"     // the owner's settings never become weaker
+	Copies       Property = "copies"       // a publish reports the copies that it leaves, whatever a listing says
 )
 
 // Witness watches one client, the subject. Every mailbox rightly belongs to the identity that its name begins with.
