@@ -27,6 +27,17 @@ func TestPairsWithReleases(t *testing.T) {
 			older.commands("id new shop", "id new billing", "grant add billing manage billing.>",
 				"grant add shop send billing.>", "--as billing mailbox create billing.older")
 			newer.commands("--as billing mailbox create billing.newer")
+			hasTopics := commit != firstRelease && commit != secondRelease
+			if hasTopics {
+				older.commands("--as billing mailbox create " + subscribers[0])
+				newer.commands("--as billing mailbox create " + subscribers[1])
+			}
+			publish := func(nodes string) {
+				t.Helper()
+				if hasTopics {
+					exchangeOnTopic(older, newer, nodes)
+				}
+			}
 
 			exchange := func(nodes string) {
 				t.Helper()
@@ -58,6 +69,7 @@ func TestPairsWithReleases(t *testing.T) {
 			}
 
 			exchange("nodes of the release")
+			publish("nodes of the release")
 			// block works where the nodes have level 3, and otherwise says why it does not.
 			block := func(why string) {
 				t.Helper()
@@ -82,10 +94,12 @@ func TestPairsWithReleases(t *testing.T) {
 				c.start()
 			}
 			exchange("new nodes, upgrade not finished")
+			publish("new nodes, upgrade not finished")
 			block("upgrade")
 			newer.commands("upgrade finish --yes", "--as billing mailbox set billing.older keys=cluster",
 				"--as billing mailbox set billing.newer keys=cluster")
 			exchange("new nodes")
+			publish("new nodes")
 			newer.commands("renew shop billing", "--as admin block shop")
 			if said := refused(older, "--as shop send billing.older no"); !strings.Contains(said, "blocked") {
 				t.Errorf("a program of the release whose principal is blocked: %s", said)
