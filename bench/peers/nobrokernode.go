@@ -108,8 +108,10 @@ func (n *node) serve(l *link) error {
 			go copies.listen(follower, i+1)
 		}
 	}
-	defer close(copies.changed)
-	go copies.answer(l)
+	// Frames still become durable after the connection has ended, so copies.changed must stay open.
+	ended := make(chan struct{})
+	defer close(ended)
+	go copies.answer(l, ended)
 	for {
 		var head [4]byte
 		if _, err := io.ReadFull(l.in, head[:]); err != nil {
@@ -168,10 +170,15 @@ func (c *copies) listen(l *link, node int) {
 	}
 }
 
-// answer tells the other end how many frames are durable on a majority of the nodes.
-func (c *copies) answer(l *link) {
+// answer tells the other end how many frames are durable on a majority of the nodes, until the connection has ended.
+func (c *copies) answer(l *link, ended <-chan struct{}) {
 	told := uint32(0)
-	for range c.changed {
+	for {
+		select {
+		case <-c.changed:
+		case <-ended:
+			return
+		}
 		c.mu.Lock()
 		sorted := slices.Sorted(slices.Values(c.durable))
 		c.mu.Unlock()

@@ -2,6 +2,9 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
+	"io"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -9,6 +12,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/bench"
+	"github.com/sealmq/sealmq/internal/sys/network"
 )
 
 // TestMain also runs the nodes of no-broker, which are this same program.
@@ -97,6 +101,27 @@ func TestCommandsOfAComparison(t *testing.T) {
 	}
 }
 
+func TestAPeersPublishStandsForAllRoutes(t *testing.T) {
+	c := comparison{workloads: splitWorkloads("topics"), peers: []string{"nats-r3-default"}}
+	for name, want := range map[string]string{
+		ours:       "topic-10,topic-10-senders,topic-10-fanout,topic-1,topic-1-senders,topic-1-fanout",
+		c.peers[0]: "topic-10,topic-1",
+	} {
+		workloads := c.workloadsOf(name, []string{ours, c.peers[0]})
+		if got := c.command(name, workloads, 1024, 4)[3]; got != want || len(workloads) != 6 {
+			t.Errorf("%s runs %s for %v", name, got, workloads)
+		}
+	}
+}
+
+func TestOnlyTopicsChangeTheirOrder(t *testing.T) {
+	workloads := splitWorkloads("topic-10,topic-10-senders,latency,send,topic-1,topic-1-fanout")
+	reverseTopics(workloads)
+	if got := strings.Join(workloads, ","); got != "topic-10-senders,topic-10,latency,send,topic-1-fanout,topic-1" {
+		t.Error(got)
+	}
+}
+
 func TestFlagsReachOnlyTheWorkloadsThatUseThem(t *testing.T) {
 	r, err := newSession(&sealmqPeer, []string{"send", "single", "receive-16"}, []string{"--rate", "7"})
 	if err != nil {
@@ -115,6 +140,7 @@ func TestWrongArguments(t *testing.T) {
 		"compare --workloads drain --backlog 0": "backlog must be above zero",
 		"run nats-r3-sync drain-priorities":     "does not support drain-priorities",
 		"run redis-streams topic-10":            "does not support topic-10",
+		"run nats-r3-sync topic-10-senders":     "does not support topic-10-senders",
 		"run nats-r3-sync request-shared":       "does not support request-shared",
 		"compare --duration -1s":                "duration must be above zero",
 		"run no-broker single --senders 2":      "--senders does not apply to single",
@@ -124,4 +150,39 @@ func TestWrongArguments(t *testing.T) {
 			t.Errorf("%s: %v", args, err)
 		}
 	}
+}
+
+// TestNoBrokerNodeOutlivesAConnection: a sender has its answer from two nodes, so it may leave while the third still
+// writes its frame.
+func TestNoBrokerNodeOutlivesAConnection(t *testing.T) {
+	c, err := makeCertificate(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	config, err := nodeTLS(c)
+	if err != nil {
+		t.Fatal(err)
+	}
+	listener, err := network.Listen("127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+	go func() {
+		if l, err := dial(listener.Addr().String(), config, asFollower); err == nil {
+			l.send([]byte{1, 0, 0, 0, 'x', 255, 255, 255, 127}) // The second frame is too long, and ends it.
+			io.Copy(io.Discard, l)
+			l.Close()
+		}
+	}()
+	accepted, err := listener.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	n := &node{tls: config}
+	err = n.serve(newLink(accepted, func(c net.Conn) *tls.Conn { return tls.Server(c, config) }))
+	if len(n.waiting) != 1 {
+		t.Fatalf("%d frames wait after %v", len(n.waiting), err)
+	}
+	n.waiting[0].done()
 }
