@@ -54,11 +54,16 @@ const (
 	ViaFanout Route = "-fanout"
 	// ViaSenders has a sender for each mailbox, and waits for all copies. It shows what the copies alone cost.
 	ViaSenders Route = "-senders"
+	// ViaSidecar publishes with the HTTP API of a sidecar.
+	ViaSidecar Route = "-sidecar"
 )
 
 // PeerWorkload returns the workload that another broker runs beside one of SealMQ. Its publish stands for all routes.
 func PeerWorkload(name string) string {
-	return strings.TrimSuffix(strings.TrimSuffix(name, string(ViaFanout)), string(ViaSenders))
+	for _, route := range []Route{ViaFanout, ViaSenders, ViaSidecar} {
+		name = strings.TrimSuffix(name, string(route))
+	}
+	return name
 }
 
 // RequestTarget is a broker with stored requests and replies.
@@ -105,6 +110,7 @@ func CallWorkloads() []Workload {
 	all := []Workload{
 		newCalls("request-separate", requests(false)), newCalls("request-shared", requests(true)),
 		newCalls("topic-10-shared", publishes(10, Topic{Shared: true})),
+		newCalls("topic-10-sidecar", publishes(10, Topic{Route: ViaSidecar})),
 	}
 	all = append(all, TopicWorkloads()...)
 	all = append(all, newCalls("send-16", waitingSends(callers)), newCalls("send-128", waitingSends(128)))

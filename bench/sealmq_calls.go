@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/url"
 	"sync"
 	"time"
 
@@ -18,6 +19,8 @@ type Deployment struct {
 	// AddService creates a service that owns the mailboxes of one pattern and may send to those of another. Either
 	// pattern may be empty.
 	AddService func(ctx context.Context, name, owns, sends string) (client.Options, error)
+	// StartSidecar creates a service that may send to the mailboxes of a pattern, and starts a sidecar for it.
+	StartSidecar func(ctx context.Context, name, sends string) (Sidecar, error)
 
 	clients []*client.Client
 	stops   []context.CancelFunc // of the workers
@@ -150,6 +153,10 @@ func (d *Deployment) Topic(ctx context.Context, name string, t Topic) (Call, err
 		})
 	}
 	topic := name + ".>"
+	if t.Route == ViaSidecar {
+		sidecar, err := d.StartSidecar(ctx, name+"-publisher", topic)
+		return newSidecarPublish(sidecar, topic), err
+	}
 	publisher, err := d.startService(ctx, name+"-publisher", client.MailboxSpec{}, topic)
 	if err != nil {
 		return nil, err
@@ -167,6 +174,15 @@ func (d *Deployment) Topic(ctx context.Context, name string, t Topic) (Call, err
 		_, err := publisher.Publish(ctx, topic, body)
 		return err
 	}, nil
+}
+
+// newSidecarPublish returns a call that publishes through a sidecar.
+func newSidecarPublish(s Sidecar, topic string) Call {
+	c, path := newCaller(s), "/v1/topics/"+url.PathEscape(topic)+"/messages"
+	return func(ctx context.Context, body []byte) error {
+		write := func(b []byte) []byte { return append(b, body...) }
+		return c.post(ctx, call{path: path, contentType: "application/octet-stream", write: write})
+	}
 }
 
 // newSendToEach returns a call that hands a body to a sender for each mailbox, and then waits for all of them.

@@ -44,7 +44,7 @@ type comparison struct {
 var baselines = map[string][]string{
 	"topic-10": {"topic-10-senders"}, "topic-10-fanout": {"topic-10-senders"},
 	"topic-1": {"topic-1-senders", "send-16"}, "topic-1-fanout": {"topic-1-senders"},
-	"request-shared": {"request-separate"},
+	"topic-10-sidecar": {"topic-10-senders"}, "request-shared": {"request-separate"},
 }
 
 // row identifies one row of the result. Its peer is a broker, or one of the workload's baselines.

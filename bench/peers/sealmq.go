@@ -14,6 +14,7 @@ import (
 
 	"github.com/sealmq/sealmq/bench"
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/sys/network"
 	"github.com/sealmq/sealmq/manage/local"
 )
 
@@ -36,7 +37,7 @@ func startSealMQ(ctx context.Context, s *servers) (bench.Target, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &sealmqCluster{binary: binary, dir: s.dir}
+	c := &sealmqCluster{binary: binary, dir: s.dir, servers: s}
 	out, err := c.runCommand(ctx, "version", "-o", "json")
 	if err != nil {
 		return nil, err
@@ -81,7 +82,7 @@ func startSealMQ(ctx context.Context, s *servers) (bench.Target, error) {
 			return nil, err
 		}
 	}
-	return &bench.Deployment{AddService: c.addService}, s.await(ctx, c.checkHealth)
+	return &bench.Deployment{AddService: c.addService, StartSidecar: c.startSidecar}, s.await(ctx, c.checkHealth)
 }
 
 // findSealMQ returns the absolute path of the binary.
@@ -112,7 +113,10 @@ func redirectPeers(config string, listen, dial []string) error {
 }
 
 // sealmqCluster runs an operator's commands in the directory that has the cluster's files.
-type sealmqCluster struct{ binary, dir string }
+type sealmqCluster struct {
+	binary, dir string
+	servers     *servers
+}
 
 // operatorContext is the context file that init writes.
 const operatorContext = "cluster/context.toml"
@@ -155,4 +159,32 @@ func (c *sealmqCluster) addService(ctx context.Context, name, owns, sends string
 	}
 	_, err := c.runCommand(ctx, args...)
 	return client.FromContext(file), err
+}
+
+// startSidecar is [bench.Deployment.StartSidecar]. The sidecar counts as one of the servers.
+func (c *sealmqCluster) startSidecar(ctx context.Context, name, sends string) (bench.Sidecar, error) {
+	if _, err := c.addService(ctx, name, "", sends); err != nil {
+		return bench.Sidecar{}, err
+	}
+	ports, err := freePorts(1)
+	if err != nil {
+		return bench.Sidecar{}, err
+	}
+	address, tokenFile := fmt.Sprint("127.0.0.1:", ports[0]), filepath.Join(c.dir, name+".token")
+	args := []string{"sidecar", "--context", name + ".creds", "--listen", address, "--token-file", tokenFile}
+	if err := c.servers.start(name, nil, c.binary, args...); err != nil {
+		return bench.Sidecar{}, err
+	}
+	sidecar := bench.Sidecar{Name: name, URL: "http://" + address}
+	err = c.servers.await(ctx, func(ctx context.Context) error {
+		conn, err := network.Dial(ctx, address)
+		if err != nil {
+			return err
+		}
+		conn.Close()
+		token, err := os.ReadFile(tokenFile)
+		sidecar.Token = string(bytes.TrimSpace(token))
+		return err
+	})
+	return sidecar, err
 }
