@@ -4,6 +4,7 @@
 //   npm run bench [-- SECONDS ROUNDS]
 import { fileURLToPath } from 'node:url'
 import { run } from '../test/cluster.js'
+import { row, summary } from './table.js'
 
 const [seconds = 4, rounds = 5] = process.argv.slice(2).map(Number)
 
@@ -11,15 +12,6 @@ async function measure(file, ...args) {
   const path = fileURLToPath(new URL(file, import.meta.url))
   return JSON.parse((await run(process.execPath, ['--expose-gc', path, ...args.map(String)])).stdout)
 }
-
-/** Returns the median and the range. */
-function summary(values, digits = 0) {
-  const form = { minimumFractionDigits: digits, maximumFractionDigits: digits }
-  const sorted = values.toSorted((a, b) => a - b).map((value) => value.toLocaleString('en', form))
-  return `${sorted[sorted.length >> 1]} (${sorted[0]} to ${sorted.at(-1)})`
-}
-
-const row = (...cells) => console.log(`| ${cells.join(' | ')} |`)
 
 console.log(`Node.js ${process.version}, ${rounds} rounds of ${seconds} s\n`)
 console.log('| Workload | In flight | SealMQ, per second | NATS | Ratio | p99 of a turn, ms | Its CPU time, ms |')
