@@ -1,4 +1,4 @@
-// Compares `publish` with `fanout` and with a sender for each subscriber, in alternating rounds on one cluster. That has
+// Compares `publish` with `fanout` and with a sender for each subscriber, in alternating rounds on one cluster with
 // four mail groups and enforced names. Each subscriber is another service, and all of them work in a second process.
 //
 //   npm run bench:topic [-- SECONDS ROUNDS]
