@@ -5,6 +5,7 @@ import { setImmediate } from 'node:timers/promises'
 import { Connection } from '../dist/client/conn/connection.js'
 import { Credentials } from '../dist/client/conn/credentials.js'
 import { pemFile } from '../dist/client/conn/pem.js'
+import { Directory, FRESH_FOR } from '../dist/client/org/directory.js'
 import { Cluster, counts, range, take, until } from './cluster.js'
 
 const cluster = await Cluster.start()
@@ -39,6 +40,26 @@ test('concurrent publishes share their listing, their lookups and their round tr
   assert.ok(count('send') < bodies.length)
   for (const mailbox of ['busy.bob', 'busy.shared'])
     assert.deepEqual(await take(bob, mailbox, 21), ['first', ...bodies])
+})
+
+test('only a fresh and valid title spares a subscriber its lookup', async (t) => {
+  await subscribe(bob, 'bob', 'known.bob')
+  await cat.ensureMailbox('known.untitled')
+  await ann.publish('known.*', 'first')
+  const { mock } = t.mock.method(Directory.prototype, 'checkSubscriber')
+  await ann.publish('known.*', 'second')
+  assert.deepEqual(
+    mock.calls.map((call) => call.arguments),
+    [['cat', 'known.untitled']],
+  )
+  const directory = mock.calls[0].this
+  assert.equal(directory.knowsTitle('cat', 'known.bob'), false)
+  assert.equal(directory.knowsTitle('bob', 'known.untitled'), false)
+  const later = Date.now() + FRESH_FOR
+  const clock = t.mock.method(Date, 'now', () => later)
+  const known = directory.knowsTitle('bob', 'known.bob')
+  clock.mock.restore()
+  assert.equal(known, false)
 })
 
 test('each of several concurrent copies is admitted on its own', async (t) => {

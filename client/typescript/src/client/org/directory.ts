@@ -8,11 +8,11 @@ import { retry } from '../conn/retry.js'
 import { CONTROL, type Routes } from '../conn/routes.js'
 import { asError, notYet, SealMQError, shellWord } from '../error.js'
 import { PATIENCE } from '../files/lock.js'
+import type { Admission } from '../pins/admission.js'
 import { sightingNote } from '../pins/format.js'
 import type { PinAuthority } from '../pins/marks.js'
 import { OwnerChanged } from '../pins/moves.js'
 import type { Claim } from '../pins/names.js'
-import type { Admission } from '../pins/admission.js'
 import type { Evidence } from '../pins/senders.js'
 import type { PinStore } from '../pins/store.js'
 import { Recent } from '../recent.js'
@@ -282,6 +282,13 @@ export class Directory {
     if (refusal) throw found?.failed ?? refusal
   }
 
+  /** Whether `checkSubscriber` would pass without asking the cluster. A caller then needs no timer and no retries. */
+  knowsTitle(name: string, mailbox: string): boolean {
+    const lookup = this.#lookupFor(name, mailbox)
+    const known = lookup.ofMailbox && this.#recallFresh(lookup, Date.now())
+    return known !== undefined && Date.now() < titledUntil(known.titles)
+  }
+
   /** Makes the next lookup of a name and its title for a mailbox ask the cluster, unless one has just done so. */
   expireStatements(name: string, mailbox: string): void {
     const known = this.#names.get(name)
@@ -324,20 +331,24 @@ export class Directory {
     return known && known.root === ofName?.key ? known : { root: ofName?.key, at: -Infinity, keys: [], titles: [] }
   }
 
+  /** Returns the statements that the client remembers, unless they are too old to rely on. */
+  #recallFresh(q: Lookup, now: number): Found | undefined {
+    const before = this.#recall(q)
+    const mayBeBack = before.retired && !q.mailbox // The name can get a new certificate at any moment.
+    return freshAt(now)(before.at) && !mayBeBack ? select(before, q, freshAt(now)) : undefined
+  }
+
   /** Asks the cluster, unless the statements that the client remembers are fresh and `enough`. */
   async #find(q: Lookup, enough: (known: Found) => boolean): Promise<Found> {
     const now = Date.now()
-    const fresh = (at: number) => Math.abs(now - at) < FRESH_FOR
-    const before = this.#recall(q)
-    const known = select(before, q, fresh)
-    const mayBeBack = before.retired && !q.mailbox // The name can get a new certificate at any moment.
-    if (fresh(before.at) && !mayBeBack && enough(known)) return known
+    const known = this.#recallFresh(q, now)
+    if (known && enough(known)) return known
     try {
       const list = () => this.routes.ask(CONTROL, 'statement_list', { name: q.name, mailbox: q.mailbox, after: EMPTY })
       const ask = () => this.#lookups.runFresh(`${q.mailbox} ${q.name}`, list)
       const reply = await retry(this.life, { timeout: q.glance ? GLANCE.within : LOOK_UP_WITHIN }, 'asks', ask)
       // Another lookup may have learned more in the meantime.
-      const found = select(this.#names.set(q.name, merged(this.#recall(q), q, reply.statements, now)), q, fresh)
+      const found = select(this.#names.set(q.name, merged(this.#recall(q), q, reply.statements, now)), q, freshAt(now))
       if (q.ofName?.enforced) await this.#noteEarlySightings(q.name, found.keys, now)
       return found
     } catch (e) {
@@ -347,6 +358,8 @@ export class Directory {
     }
   }
 }
+
+const freshAt = (now: number) => (at: number) => Math.abs(now - at) < FRESH_FOR
 
 function select({ keys, titles }: Remembered, q: Lookup, usable: (at: number) => boolean): Found {
   const own = titles.filter((t) => t.root === q.ofMailbox?.key && usable(t.at) && entitles(t.title, q.name, q.mailbox))

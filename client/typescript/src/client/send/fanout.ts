@@ -108,7 +108,8 @@ export class Fanout {
       },
     }
     try {
-      return { mailbox, sent: await send(mailbox, { ...this.draft, fanout }), shared }
+      // Each mailbox has its own draft. A spread that adds a property is much slower, and this runs for every copy.
+      return { mailbox, sent: await send(mailbox, Object.assign({ fanout }, this.draft)), shared }
     } catch (e) {
       return { mailbox, error: asError(e), shared }
     } finally {

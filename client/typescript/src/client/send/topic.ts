@@ -63,14 +63,15 @@ export async function publish(
   const results = await new Fanout([...subscribers.keys()], message).results(async (mailbox, part) => {
     // A mailbox that will be skipped anyway is skipped before its keys are fetched and pinned.
     const { id: listedId, owner: listed } = subscribers.get(mailbox) ?? { owner: '' }
-    if (listed !== core.nodes.hello.principal && !allowed.has(listed))
+    if (listed !== core.nodes.hello.principal && !allowed.has(listed) && !core.directory.knowsTitle(listed, mailbox))
       await ask(core, message, () => core.directory.checkSubscriber(listed, mailbox))
-    const admit = async (owner: Claim) => {
+    part.listedId = listedId
+    part.admit = async (owner: Claim) => {
       const named = allowed.has(owner.name)
       if (named) await checkNamed(core, owner, mailbox)
-      return { ...(await core.directory.checkOwner(owner, mailbox, !named)), allowed: named }
+      return Object.assign(await core.directory.checkOwner(owner, mailbox, !named), { allowed: named })
     }
-    return send(mailbox, { ...part, admit, listedId })
+    return send(mailbox, part)
   })
   for (const { mailbox, error } of results) {
     if (!error || !isLeftOut(error)) continue
