@@ -18,8 +18,9 @@ const fanoutAtOnce = 128
 // without the rest, which costs another copy of the body.
 const gatherFor = 500 * time.Millisecond
 
-// A groupFanout schedules the attempts for those recipients in one mail group that need a lookup or take the shared body.
-// Attempts overlap, so that a recipient that stalls holds up nobody's retry. A recipient is in one attempt at a time.
+// A groupFanout schedules the attempts for those recipients in one mail group that need a lookup or take the shared
+// body. Attempts overlap, so that a recipient that stalls holds up nobody's retry. A recipient is in one attempt at a
+// time.
 type groupFanout struct {
 	*fanout
 	group    uint16

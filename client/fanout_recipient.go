@@ -13,8 +13,8 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-// recipient is the message of a fan-out for one mailbox. It belongs to the fan-out until it is queued as a copy, and then
-// to that sender until it has ended.
+// recipient is the message of a fan-out for one mailbox. It belongs to the fan-out until it is queued as a copy, and
+// then to that sender until it has ended.
 type recipient struct {
 	Pending
 	of      *fanout
@@ -22,6 +22,7 @@ type recipient struct {
 	box     *mailbox      // nil if the name is invalid
 	listed  listedMailbox // with a topic
 	isEarly bool          // it was queued before the listing had arrived, and is only for the mailbox of listed
+	prior   *recipient    // an early copy that may be stored, in a mailbox that the name no longer has
 	plain   bool          // the content is compressed, and the mailbox does not open that
 	shared  bool
 
@@ -75,8 +76,8 @@ func (r *recipient) result() FanoutResult {
 // mayBeStored reports whether a recipient that has ended has the message, or may have it.
 func (r *recipient) mayBeStored() bool { return r.err == nil || errs.As(r.err).Outcome == Unknown }
 
-// doubtSubscriber makes the next check of a subscriber ask the cluster, if its mailbox takes no messages. The subscriber
-// may have been removed. e may be nil.
+// doubtSubscriber makes the next check of a subscriber ask the cluster, if its mailbox takes no messages. The
+// subscriber may have been removed. e may be nil.
 func (r *recipient) doubtSubscriber(e *Error) {
 	if r.of.topic != nil && e != nil && (e.Code == CodeFull || e.Code == CodePaused) {
 		r.of.c.directory.ExpireStatements(r.listed.owner)
@@ -143,6 +144,10 @@ func (r *recipient) contentFor(session *sendSession) envelope.Message {
 // prepare finds the session to seal in, and whether the mailbox takes a shared body.
 func (r *recipient) prepare(ctx context.Context) error {
 	session, err := r.findSession(ctx, func() error {
+		// If the name was taken again, its earlier owner must not decide about the copy.
+		if known := r.box.cachedView(); r.of.topic != nil && known != nil && known.Ref.ID != r.listed.id {
+			r.box.markOutdated(known.Ref)
+		}
 		r.box.c.renewReturnMailboxes(ctx, r.extra)
 		return r.box.requestReceipt(ctx, r.extra)
 	})
@@ -159,16 +164,15 @@ func (r *recipient) chooseForm(known *resolved) {
 	r.shared = known.Forms&OpensShared != 0 && !r.plain
 }
 
-// findSession returns a session whose owner may get the message. It calls first, unless that is nil, once no other owner
-// can be pinned.
+// findSession returns a session whose owner may get the message. It calls first, unless that is nil, once no other
+// owner can be pinned.
 func (r *recipient) findSession(ctx context.Context, first func() error) (*sendSession, error) {
 	topic := r.of.topic
 	if topic != nil {
-		done, err := topic.beginCopy(ctx, r.box, r.listed)
-		if err != nil {
-			return nil, err
+		if err := topic.checkListed(ctx, r.name, r.listed); err != nil {
+			return nil, err // The mailbox is skipped before its keys are fetched.
 		}
-		defer done()
+		defer topic.guardPins(ctx, r.box)()
 	}
 	if first != nil {
 		if err := first(); err != nil {
@@ -184,20 +188,25 @@ func (r *recipient) findSession(ctx context.Context, first func() error) (*sendS
 		return session, err
 	}
 	_, err = topic.admitOwner(ctx, session.owner, r.name)
-	if errors.Is(err, pinstore.ErrLapsed) { // The organisation no longer vouches for that key, but there may be a new one.
+	if errors.Is(err, pinstore.ErrLapsed) { // The organisation no longer vouches for that key, so look for a new one.
 		r.box.markOutdated(session.mailbox)
 		if session, err = r.box.fetchSession(ctx); err == nil {
 			_, err = topic.admitOwner(ctx, session.owner, r.name)
 		}
 	}
-	if err != nil {
+	switch {
+	case err != nil:
 		return nil, err
+	case r.isEarly && session.mailbox.ID != r.listed.id:
+		return nil, errs.New(CodeNotFound, nil, "the mailbox was deleted")
+	case r.prior != nil && session.mailbox.ID == r.prior.listed.id:
+		return nil, errs.New(CodeInternal, errSameMailbox, "")
 	}
 	return session, nil
 }
 
-// fetchSession returns the session to seal in, and refreshes the key record. Unlike awaitSession it makes one attempt, so
-// that the mailbox does not delay others.
+// fetchSession returns the session to seal in, and refreshes the key record. Unlike awaitSession it makes one attempt,
+// so that the mailbox does not delay others.
 func (b *mailbox) fetchSession(ctx context.Context) (s *sendSession, err error) {
 	if ctx.Err() != nil {
 		return nil, errs.Ended(context.Cause(ctx), nil, false)
@@ -219,8 +228,8 @@ func (b *mailbox) fetchSession(ctx context.Context) (s *sendSession, err error) 
 	return s, nil
 }
 
-// failAttempt handles a failed attempt of a groupFanout. It ends the recipient with the error, unless another attempt may
-// store the message.
+// failAttempt handles a failed attempt of a groupFanout. It ends the recipient with the error, unless another attempt
+// may store the message.
 func (r *recipient) failAttempt(err error) {
 	if errors.Is(err, errForgotten) {
 		r.end(errs.Ended(err, r.last, true))

@@ -64,7 +64,7 @@ type mailbox struct {
 	patientCopies, hastyCopies *Sender // see copySender
 
 	seenLabels *seenLabels
-	topics     []*subscribers // of the calls of Publish in progress; see subscribers.beginCopy
+	topics     []*subscribers // of the calls of Publish in progress; see subscribers.guardPins
 }
 
 func newMailbox(c *Client, name string) *mailbox {

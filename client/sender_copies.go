@@ -55,8 +55,8 @@ func (s *Sender) addCopy(p *Pending, session *sendSession) error {
 	return nil
 }
 
-// sealCopiesLocked seals the copies of a batch for one frame, and returns their memory. If that fails for one, it handles
-// the failure and returns nil.
+// sealCopiesLocked seals the copies of a batch for one frame, and returns their memory. If that fails for one, it
+// handles the failure and returns nil.
 func (s *Sender) sealCopiesLocked(b *batch) *buffer {
 	buf := takeBuffer(b.bytes)
 	var header [wire.ClearHeaderMaxBytes]byte
@@ -64,8 +64,8 @@ func (s *Sender) sealCopiesLocked(b *batch) *buffer {
 		if p.ended {
 			continue
 		}
-		start := len(buf.b)
-		sealed, err := p.session.Seal(buf.b, wire.AppendClearHeader(header[:0], &p.header), p.copyOf.contentFor(p.session))
+		start, content := len(buf.b), p.copyOf.contentFor(p.session)
+		sealed, err := p.session.Seal(buf.b, wire.AppendClearHeader(header[:0], &p.header), content)
 		if err != nil {
 			if s.failAttemptLocked(p, errs.As(sealError(err))) {
 				s.haltLocked(s.conn)
@@ -93,9 +93,6 @@ func dropSealed(copies []*Pending, buf *buffer) {
 func (s *Sender) admitCopies(ctx context.Context) (common *sendSession, _ error) {
 	for _, r := range s.listCopies() {
 		session, err := r.findSession(ctx, nil)
-		if err == nil && r.isEarly && session.mailbox.ID != r.listed.id {
-			err = errs.New(CodeNotFound, nil, "the mailbox was deleted")
-		}
 		switch {
 		case err == nil:
 			r.admitted, common = session, session

@@ -19,7 +19,8 @@ type Published struct {
 	// Recipients has a result for each subscriber, as from [Client.Fanout].
 	Recipients []FanoutResult
 	// Skipped lists the matching mailboxes that were sent nothing, because their owner has no signed title for them or
-	// because they were deleted meanwhile. Err says which.
+	// because they were deleted meanwhile. Err says which. Its outcome is unknown if that was noticed only after an
+	// attempt that may have stored the copy.
 	Skipped []FanoutResult
 }
 
@@ -48,8 +49,8 @@ func RequireAll() SendOption { return func(p *Pending) { p.options().requireAll 
 // skipped mailboxes are no error without [RequireAll]. A subscriber is not skipped, but fails with [CodeKeyChanged], if
 // its title or its signed name has expired, or if the organisation has signed another key for it.
 //
-// Within a second of an earlier publish, copies leave for its subscribers while the nodes list the present ones. If that
-// listing then fails or leaves no recipient, the error has an unknown outcome, and none of those three codes.
+// Within a second of an earlier publish, copies leave for its subscribers while the nodes list the present ones. If
+// that listing then fails or leaves no recipient, the error has an unknown outcome, and none of those three codes.
 //
 // A full or paused subscriber is retried until ctx is done, which delays the return. To report it at once, pass
 // [FailFast] and a [Key], and repeat the call later with the same key.
@@ -169,18 +170,6 @@ func (c *Client) emitThrottled(e Event, summary string) {
 type subscribers struct {
 	c       *Client
 	allowed []string // see AllowOwners
-}
-
-// beginCopy returns an error if a mailbox will be skipped anyway, before its keys are fetched. Until done is called, no
-// owner is pinned that admit refuses.
-func (s *subscribers) beginCopy(ctx context.Context, box *mailbox, listed listedMailbox) (done func(), err error) {
-	if err := s.checkListed(ctx, box.name, listed); err != nil {
-		return nil, err
-	}
-	if known := box.cachedView(); known != nil && known.Ref.ID != listed.id {
-		box.markOutdated(known.Ref) // The name was taken again, and its earlier owner must not decide about the copy.
-	}
-	return s.guardPins(ctx, box), nil
 }
 
 // checkListed returns an error unless the owner that the nodes have listed for a mailbox could get a copy.

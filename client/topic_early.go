@@ -3,6 +3,7 @@ package client
 import (
 	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"sync"
@@ -12,8 +13,8 @@ import (
 	"github.com/sealmq/sealmq/client/internal/names"
 )
 
-// A publish need not wait for its listing to begin with the subscribers that it has just had. Only the fresh listing says
-// who must get the message, so no result is reported before it has arrived.
+// A publish need not wait for its listing to begin with the subscribers that it has just had. Only the fresh listing
+// says who must get the message, so no result is reported before it has arrived.
 
 const (
 	// earlyWithin is how old a list may be for copies to be sent early, and earlyMailboxes how long.
@@ -104,22 +105,22 @@ func (f *fanout) sendToListed(ctx context.Context, fresh subscriberList) []Fanou
 	}
 	var to []*recipient
 	for _, name := range fresh.names {
-		if r := byName[name]; r == nil || r.listed.id != fresh.byName[name].id {
+		if byName[name] == nil {
 			byName[name] = f.newRecipient(name)
 			to = append(to, byName[name])
 		}
 	}
 	f.start(ctx, to)
 	f.awaitResults(ctx, func(r *recipient) {
-		_, isListed := fresh.byName[r.name]
+		now, isListed := fresh.byName[r.name]
 		switch {
-		case byName[r.name] != r: // The name has another mailbox by now.
-		case !r.isEarly || r.mayBeStored():
+		case !r.isEarly:
+			r.takePriorResult()
+			f.reportResult(r)
+		case r.mayBeStored() && (!isListed || now.id == r.listed.id):
 			f.reportResult(r)
 		case isListed:
-			byName[r.name] = f.newRecipient(r.name)
-			byName[r.name].last = errs.As(r.err) // It explains a deadline that has passed meanwhile.
-			f.start(ctx, []*recipient{byName[r.name]})
+			byName[r.name] = f.sendAgain(ctx, r)
 		default:
 			delete(byName, r.name)
 		}
@@ -130,11 +131,38 @@ func (f *fanout) sendToListed(ctx context.Context, fresh subscriberList) []Fanou
 	return f.listResults(slices.Sorted(maps.Keys(byName)), byName)
 }
 
-// failPublish returns the result of a publish without recipients, all of whose early copies have ended. cause promises
-// that nothing was sent, so it is replaced if one of them may be stored.
+// sendAgain follows an early copy that was refused, or that went to another mailbox than the fresh list has.
+func (f *fanout) sendAgain(ctx context.Context, early *recipient) *recipient {
+	r := f.newRecipient(early.name)
+	if early.mayBeStored() {
+		r.prior = early
+	} else if e := errs.As(early.err); e.Retryable {
+		r.last = e // It explains a deadline that has passed meanwhile.
+	}
+	f.start(ctx, []*recipient{r})
+	return r
+}
+
+// errSameMailbox ends a recipient whose mailbox is the one that its early copy went to, whatever the listing has said.
+var errSameMailbox = errors.New("the mailbox has had its copy")
+
+// takePriorResult makes the failure of a recipient allow for its early copy.
+func (r *recipient) takePriorResult() {
+	switch {
+	case r.prior == nil || r.err == nil:
+	case errors.Is(r.err, errSameMailbox):
+		r.sent, r.err, r.shared = r.prior.sent, r.prior.err, false
+	default:
+		r.err = errs.WithOutcome(errs.As(r.err), true)
+	}
+}
+
+// failPublish returns the result of a publish without recipients, all of whose copies have ended. cause promises that
+// nothing was sent, so it is replaced if one of them may be stored.
 func (f *fanout) failPublish(topic string, p Published, cause error) (Published, error) {
 	f.c.recentLists.replace(topic, subscriberList{}, f.c.now())
-	if !slices.ContainsFunc(f.early, (*recipient).mayBeStored) {
+	isInDoubt := func(r FanoutResult) bool { return errs.As(r.Err).Outcome == Unknown }
+	if !slices.ContainsFunc(f.early, (*recipient).mayBeStored) && !slices.ContainsFunc(p.Skipped, isInDoubt) {
 		return p, cause
 	}
 	was := errs.As(cause)
