@@ -46,3 +46,12 @@ func TestEveryCode(t *testing.T) {
 		}
 	}
 }
+
+func TestPublishInDoubtIsSafeToRepeatOnlyWithAKey(t *testing.T) {
+	for _, keyed := range []bool{false, true} {
+		p := explainUnpublished(&client.Error{Code: client.CodeUnavailable, Outcome: client.Unknown}, nil, keyed)
+		if p.Status != http.StatusGatewayTimeout || p.Retryable != keyed {
+			t.Errorf("keyed %v: %+v", keyed, p)
+		}
+	}
+}

@@ -49,7 +49,7 @@ func (s *server) publish(w http.ResponseWriter, r *route.Request) error {
 	}
 	result, err := s.backend.Publish(sendContext(r), r.Params.Get("pattern").Text(), body, opts...)
 	if len(result.Recipients) == 0 {
-		return explainUnpublished(err, result.Skipped)
+		return explainUnpublished(err, result.Skipped, isKeyed(r.Params))
 	}
 	d := published{Kind: "Published", BodyBytes: len(body), Skipped: []publishedItem{}}
 	var t tally
@@ -87,9 +87,12 @@ func explainCopy(to client.FanoutResult, keyed bool) *route.Problem {
 	return p
 }
 
-// explainUnpublished is [explain] for a message that was sent to nobody.
-func explainUnpublished(err error, skipped []client.FanoutResult) *route.Problem {
-	p := explain(err)
+// explainUnpublished is [explainSend] for a message without recipients.
+func explainUnpublished(err error, skipped []client.FanoutResult, keyed bool) *route.Problem {
+	p := explainSend(err, keyed)
+	if p.Unknown {
+		return p
+	}
 	unsigned := func(to client.FanoutResult) bool { return errors.Is(to.Err, client.CodeKeyChanged) }
 	if e, ok := errors.AsType[*client.Error](err); ok && e.Code == client.CodeNotFound && len(skipped) == 0 {
 		p.Hint = e.Hint // It names the grant that may be missing.
