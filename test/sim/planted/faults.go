@@ -269,4 +269,38 @@ var faults = []fault{
 		edits: replace("broker/server/pacing.go", "g.waits.wake(mailbox, uint64(t.Messages))",
 			"_ = t.Messages"),
 	},
+	{
+		// A publish takes the recent list for the present one.
+		name: "recent-list-only", profile: "topics",
+		symptom: "a subscriber gets every message",
+		edits: replace("client/topic_early.go", "fresh, err := c.listSubscribers(ctx, topic)",
+			"fresh, err := recent, error(nil)\nif len(recent.names) == 0 {\nfresh, err = c.listSubscribers(ctx, topic)\n}"),
+	},
+	{
+		// An early copy whose answer is lost counts as refused, and is sent again under a new ID.
+		name: "early-copy-repeated", profile: "topics",
+		symptom: "at most one copy",
+		edits: replace("client/sender_retry.go", "p.copyOf.isEarly && !p.unknown:",
+			"p.copyOf.isEarly:\nd.err.Outcome = Definite\n"),
+	},
+	{
+		// A copy that waits for room is retried without the topic's check of the owner.
+		name: "retry-skips-owner", profile: "topics",
+		symptom: "no copy goes to an owner",
+		edits:   replace("client/sender_retry.go", "|| s.carriesCopies && why.err != nil", ""),
+	},
+	{
+		// A copy is sealed in any session that the client has, also in one with an owner that another call has named.
+		name: "session-skips-owner", profile: "topics",
+		symptom: "no copy goes to an owner",
+		edits: replace("client/fanout_recipient.go", "if topic := r.of.topic; topic != nil {",
+			"if topic := r.of.topic; topic != nil && session.mailbox.ID != r.listed.id {"),
+	},
+	{
+		// A publish without recipients says that nothing was sent, although early copies have left.
+		name: "early-copy-denied", profile: "topics",
+		symptom: "mean that nothing was stored",
+		edits: replace("client/topic_early.go", "f.c.recentLists.replace(topic, subscriberList{}, f.c.now())",
+			"f.c.recentLists.replace(topic, subscriberList{}, f.c.now())\nif true {\nreturn p, cause\n}"),
+	},
 }

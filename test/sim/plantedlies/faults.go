@@ -2,7 +2,7 @@ package main
 
 import "github.com/sealmq/sealmq/test/sim/overlay"
 
-// fault is a bug that the Go client once had.
+// fault is a bug that the Go client once had, or could have.
 type fault struct {
 	name    string
 	symptom string // a regular expression for the violation that it must cause
@@ -24,5 +24,28 @@ var faults = []fault{
 		File: "client/internal/mailboxkeys/choices.go",
 		Old:  `known.Extends && !noted.Extension.IsOff()`,
 		New:  `known.Extends`,
+	}}},
+	{"recent-list-only", `copies: a publish has succeeded, but`, []overlay.Edit{{
+		File: "client/topic_early.go",
+		Old:  `fresh, err := c.listSubscribers(ctx, topic)`,
+		New:  "fresh, err := recent, error(nil)\nif len(recent.names) == 0 {\nfresh, err = c.listSubscribers(ctx, topic)\n}",
+	}}},
+	{"early-copy-denied", `copies: a publish has failed with not_found`, []overlay.Edit{{
+		File: "client/topic_early.go",
+		Old:  `f.c.recentLists.replace(topic, subscriberList{}, f.c.now())`,
+		New:  "f.c.recentLists.replace(topic, subscriberList{}, f.c.now())\nif true {\nreturn p, cause\n}",
+	}}},
+	{"second-lookup-unchecked", `secrecy: a false owner of ann\S+moved`, []overlay.Edit{{
+		File: "client/topic.go",
+		Old:  `claim, err := s.c.directory.CheckOwner(ctx, owner, mailbox, !named)`,
+		New:  `claim, err := s.c.directory.CheckOwner(ctx, owner, mailbox, !named); err = nil`,
+	}, {
+		File: "client/mailbox.go",
+		Old:  `if err := b.pinOwner(ctx, next); err != nil {`,
+		New:  `if err := b.pinOwner(ctx, next); err != nil && b.cachedView() == nil {`,
+	}, {
+		File: "client/mailbox.go",
+		Old:  `if known.Signer != nil { // A node that stops`,
+		New:  `if false { // A node that stops`,
 	}}},
 }

@@ -20,8 +20,8 @@ var (
 	limitExceeded  = declare("topic outgrew its limit between two publishes")
 )
 
-// withdrawTitle has copies wait for a full mailbox, whose owner loses its title and then makes room. The session and the
-// pin stay valid, so only the topic's check of each retry keeps the copies out.
+// withdrawTitle has copies wait for a full mailbox, whose owner loses its title and then makes room. The session and
+// the pin stay valid, so only the topic's check of each retry keeps the copies out.
 func (r *run) withdrawTitle() {
 	const topic = "news.full.*"
 	b := r.subscribe("news.full.0", owners[0], client.MaxMessagesSetting(1))
