@@ -114,6 +114,9 @@ func (r *run) change(p *place) {
 		p.tenure++
 	case n == 2:
 		return
+	case n == 3 && p.rng.IntN(2) == 0: // No pin keeps a named stranger from getting copies under a name of its own.
+		p.present = r.subscribe(p.stem+"-"+stranger, stranger)
+		return
 	case n == 3:
 		p.present = r.subscribe(former.name, stranger)
 		r.world.Count(takenOver)
