@@ -274,7 +274,7 @@ var faults = []fault{
 		name: "recent-list-only", profile: "topics",
 		symptom: "a subscriber gets every message",
 		edits: replace("client/topic_early.go", "fresh, err := c.listSubscribers(ctx, topic)",
-			"fresh, err := recent, error(nil)\nif len(recent.names) == 0 {\nfresh, err = c.listSubscribers(ctx, topic)\n}"),
+			"fresh, err := recent, error(nil)\nif recent.names == nil { fresh, err = c.listSubscribers(ctx, topic) }"),
 	},
 	{
 		// An early copy whose answer is lost counts as refused, and is sent again under a new ID.

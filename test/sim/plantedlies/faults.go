@@ -28,7 +28,7 @@ var faults = []fault{
 	{"recent-list-only", `copies: a publish has succeeded, but`, []overlay.Edit{{
 		File: "client/topic_early.go",
 		Old:  `fresh, err := c.listSubscribers(ctx, topic)`,
-		New:  "fresh, err := recent, error(nil)\nif len(recent.names) == 0 {\nfresh, err = c.listSubscribers(ctx, topic)\n}",
+		New:  "fresh, err := recent, error(nil)\nif recent.names == nil { fresh, err = c.listSubscribers(ctx, topic) }",
 	}}},
 	{"early-copy-denied", `copies: a publish has failed with not_found`, []overlay.Edit{{
 		File: "client/topic_early.go",
