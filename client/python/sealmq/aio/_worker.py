@@ -14,7 +14,7 @@ import math
 import socket
 import time
 from collections.abc import Awaitable, Sequence
-from contextlib import nullcontext, suppress
+from contextlib import suppress
 
 import aiohttp
 
@@ -46,6 +46,7 @@ class _Stream:
         self.results: list[Document] = []
         self.has_news = asyncio.Event()
         self.has_ended = False
+        self._has_timer = False
         self.missed_heartbeats = 0
         self.watchdog: asyncio.TimerHandle | None = None
         transport = answer.connection and answer.connection.transport
@@ -55,14 +56,14 @@ class _Stream:
 
     async def await_news(self) -> None:
         """Wait for news, or until a heartbeat is due."""
-        if self.has_ended or self.pulse.due == math.inf:
-            await self.has_news.wait()
-            return
-        timer = asyncio.get_running_loop().call_later(self.pulse.due - time.monotonic(), self.has_news.set)
-        try:
-            await self.has_news.wait()
-        finally:
-            timer.cancel()
+        if not self._has_timer and not self.has_ended and self.pulse.due < math.inf:
+            self._has_timer = True  # Results put the heartbeat off, but a timer for each of them would be costly.
+            asyncio.get_running_loop().call_later(self.pulse.due - time.monotonic(), self._end_timer)
+        await self.has_news.wait()
+
+    def _end_timer(self) -> None:
+        self._has_timer = False
+        self.has_news.set()
 
     def watch_heartbeats(self) -> None:
         """Close the stream once it has fallen silent. A blocked event loop counts as one missed heartbeat at most."""
@@ -304,9 +305,11 @@ class Worker:
         message._deadline = time.monotonic() + self._plan.time_limit
         try:
             with self._tracer.trace_handler(self._plan.mailbox, message), self.flask.surround_job():
-                async with Hook(self._plan.around(message)) if self._plan.around else nullcontext():
-                    with self._judge.fork_exit:
-                        await _complete(self._plan.handler(message))
+                if self._plan.around:
+                    async with Hook(self._plan.around(message)):
+                        await self._await_handler(message)
+                else:
+                    await self._await_handler(message)
         except BaseException as error:
             # Unless the worker is ending, a cancellation comes from what the handler awaits, and is a failure.
             if isinstance(error, asyncio.CancelledError) and self.stopping.is_set():
@@ -318,13 +321,14 @@ class Worker:
             del self._handling[message]
         return self._judge.judge(message, None)
 
-
-async def _complete(returned: object) -> None:
-    """Await what a handler has returned. A coroutine that it returns in turn has not begun, so it is the job too."""
-    if inspect.isawaitable(returned):
-        returned = await returned
-    while inspect.iscoroutine(returned):
-        returned = await returned
+    async def _await_handler(self, message: Message) -> None:
+        """Call the handler. A coroutine that an async handler returns has not begun, so it is part of the job."""
+        with self._judge.fork_exit:
+            returned = self._plan.handler(message)
+            if inspect.isawaitable(returned):
+                returned = await returned
+            while inspect.iscoroutine(returned):
+                returned = await returned
 
 
 def _raise_ending(event: Document) -> None:
