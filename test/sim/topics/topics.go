@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/test/sim/world"
 )
@@ -80,7 +81,7 @@ func (r *run) connect(name string) error {
 	if err := r.world.Grant(r.ctx, name, "stat", "news.>"); err != nil { // This signs the name.
 		return err
 	}
-	if _, _, err := r.world.Admin().EnsureGrant(r.ctx, grant); err != nil {
+	if _, _, err := admin.New(r.world.Admin()).EnsureGrant(r.ctx, grant); err != nil {
 		return err
 	}
 	r.clients[name], err = id.Connect(r.ctx)
