@@ -59,6 +59,7 @@ var listings = map[string]excuses{
 var uncompared = strings.Split("id ls,id show,trust ls,trust org ls,trust show,"+ // They read a service's own files.
 	"backup ls,backup show,key status,"+ // The signer and the nodes' keys are new.
 	"connection ls,"+ // Connections are not stored.
+	"outbox status,"+ // It reads a service's database.
 	"dead show,status,service ls,service show", ",") // Other listings have what they show of the stored state.
 
 // momentary are the fields that depend on the moment or the directory, with or without a restore.
