@@ -333,6 +333,7 @@ bench-topics: build ## the part of bench-peers that compares Publish, Fanout, a 
 bench-readme: build ## the part of bench-peers with the README's table and the calls of services, for about 5 minutes a round
 	$(COMPARE) --out ../results/calls.json $(PEERS) --peers nats-r3-default --workloads calls
 	$(COMPARE) --out ../results/peers.json $(PEERS) $(README_PEERS) --workloads topic-10,e2e,latency,send
+	$(COMPARE) --out ../results/no-broker.json $(PEERS) --peers no-broker --workloads latency,send
 	cd bench/peers && $(GO) run . plot --out ../results ../results/peers.json
 	$(GO) test ./bench -run Figures -update
 

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http"
+	"runtime"
 	"time"
 
 	"github.com/sealmq/sealmq/client"
@@ -173,11 +174,9 @@ func writeEvents(ctx context.Context, stream *route.Stream, worker *backend.Work
 			return
 		}
 		if event.Kind == "Job" {
-			select {
-			case notice := <-worker.Jobs(): // Jobs that are ready together share a write.
+			if notice, ok := takeReadyJob(worker); ok {
 				event = eventOf(notice)
 				continue
-			default:
 			}
 		}
 		if out.Flush() != nil || event.Kind == "WorkerEnded" {
@@ -195,6 +194,22 @@ func writeEvents(ctx context.Context, stream *route.Stream, worker *backend.Work
 		case <-ctx.Done():
 			return
 		}
+	}
+}
+
+// takeReadyJob returns a job that can share the write of the previous one. One request with results wakes several
+// handlers, so it lets them run before it gives up.
+func takeReadyJob(worker *backend.Worker) (backend.Notice, bool) {
+	for hasYielded := false; ; hasYielded = true {
+		select {
+		case notice := <-worker.Jobs():
+			return notice, true
+		default:
+		}
+		if hasYielded {
+			return backend.Notice{}, false
+		}
+		runtime.Gosched()
 	}
 }
 

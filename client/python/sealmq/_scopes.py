@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, contextmanager, nullcontext
 from typing import Any
 
-_NO_SCOPE = nullcontext()
+NO_SCOPE = nullcontext()
 
 
 class MisuseError(TypeError):
@@ -47,7 +47,7 @@ class FlaskScope:
                 self._running.discard(self)
 
     def surround_job(self) -> AbstractContextManager[None]:
-        return self._push_context() if self._can_overlap else _NO_SCOPE
+        return self._push_context() if self._can_overlap else NO_SCOPE
 
     @contextmanager
     def _push_context(self) -> Iterator[None]:

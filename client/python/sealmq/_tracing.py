@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any
 
 from ._calls import Call
 from ._errors import NeverAgain, NotNow, SealMQError, make_config_error, unwrap_verdict
 from ._models import Delivery
+from ._scopes import NO_SCOPE
 from ._version import __version__
 
 if TYPE_CHECKING:
@@ -35,13 +36,10 @@ class Tracer:
             call.headers.update(_pick_trace_headers(handled.headers))
         yield
 
-    @contextmanager
-    def trace_handler(self, source: str, message: Delivery) -> Iterator[None]:
-        token = _handled.set(message)
-        try:
-            yield
-        finally:
-            _handled.reset(token)
+    def trace_handler(self, source: str, message: Delivery) -> AbstractContextManager[None]:
+        """Note the message in the job's context, which ends with the job."""
+        _handled.set(message)
+        return NO_SCOPE
 
 
 class _OpenTelemetryTracer(Tracer):

@@ -200,7 +200,11 @@ class Worker:
                 for event in splitter.feed(chunk):
                     if event["kind"] == "WorkerEnded":
                         return _raise_ending(event)
-                    await self._follow_event(stream, event)
+                    if event["kind"] == "WorkerStarted":
+                        stream.worker_id = event["worker"]
+                        await self._send_heartbeat(stream)
+                        stream.has_news.set()
+                    self._follow_event(stream, event)
         except (aiohttp.ClientError, json.JSONDecodeError):
             pass
         finally:
@@ -224,7 +228,7 @@ class Worker:
         if not handling.done():
             self._end_with(_jobs.make_stuck_error(self._plan))
 
-    async def _follow_event(self, stream: _Stream, event: Document) -> None:
+    def _follow_event(self, stream: _Stream, event: Document) -> None:
         if event["kind"] == "Job":
             message = Message(event["message"], self._transport, self._tracer)
             stream.running[message.handle] = message
@@ -236,10 +240,6 @@ class Worker:
                 self._handling[message].cancel()
         elif event["kind"] == "Heartbeat" and not stream.watchdog:
             stream.watch_heartbeats()
-        elif event["kind"] == "WorkerStarted":
-            stream.worker_id = event["worker"]
-            await self._send_heartbeat(stream)
-            stream.has_news.set()
 
     def _start_task(self, work: Awaitable[None]) -> None:
         task = asyncio.ensure_future(work)
