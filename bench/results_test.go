@@ -111,7 +111,10 @@ func writeCalls(t *testing.T, b *strings.Builder, v *Versus) {
 	const peer = "nats-r3-default"
 	b.WriteString("\n")
 	writeHeader(b, "Waiting calls per second", peer, "SealMQ", "Times better", "By round", "SealMQ's p50 and p99, ms")
-	for _, workload := range []string{"send-16", "send-128", "receive-16", "topic-10", "topic-10-shared", "topic-1"} {
+	for _, workload := range []string{
+		"send-16", "send-128", "receive-16", "topic-10", "topic-10-senders", "topic-10-shared", "topic-10-sidecar",
+		"topic-1",
+	} {
 		r := rowOf(t, v.Rows, peer, workload)
 		m := r.medianRound()
 		writeCells(b, workloadNames[workload], r.format(m.Peer), r.format(m.Ours), fmt.Sprintf("%.2f x", m.Ratio),
@@ -121,6 +124,8 @@ func writeCalls(t *testing.T, b *strings.Builder, v *Versus) {
 	b.WriteString("\n")
 	writeHeader(b, "Within SealMQ", "First", "Second", "Times better", "By round")
 	for _, row := range []struct{ title, workload, baseline string }{
+		{"`Publish` to ten subscribers against a `Sender` each, copies per second", "topic-10", "topic-10-senders"},
+		{"`Fanout` against the same", "topic-10-fanout", "topic-10-senders"},
 		{"`Publish` to one subscriber against `Send`, per second", "topic-1", "send-16"},
 		{"`Request` from 32 replicas, one reply mailbox against one each, per second", "request-shared",
 			"request-separate"},
@@ -132,18 +137,21 @@ func writeCalls(t *testing.T, b *strings.Builder, v *Versus) {
 	}
 }
 
-// performanceFigures returns the rows of both comparisons, which must be from the same commit and machine.
+// performanceFigures returns the rows of all comparisons, which must be from the same commit and machine.
 func performanceFigures(t *testing.T) string {
-	v, calls := result(t, "peers"), result(t, "calls")
-	if originOf(v) != originOf(calls) || v.Machine.CPU != calls.Machine.CPU {
-		t.Errorf("peers is from %s, and calls from %s: run make bench-readme", originOf(v), originOf(calls))
+	v, calls, noBroker := result(t, "peers"), result(t, "calls"), result(t, "no-broker")
+	for _, other := range []*Versus{calls, noBroker} {
+		if originOf(v) != originOf(other) || v.Machine.CPU != other.Machine.CPU {
+			t.Errorf("peers is from %s, and another result from %s: run make bench-readme", originOf(v), originOf(other))
+		}
 	}
+	rows := slices.Concat(v.Rows, noBroker.Rows)
 	var b strings.Builder
 	fmt.Fprintf(&b, "`make bench-readme` measured [these results](../../bench/results) on\n%s.\n", originOf(v))
 	fmt.Fprintf(&b, "The machine has %d cores: %s.\n", v.Machine.Cores, v.Machine.CPU)
 	b.WriteString("A row has the figures of the round with the median ratio.\n\n")
 	writeHeader(&b, "Peer", "Setup")
-	for _, r := range v.Rows {
+	for _, r := range rows {
 		if r.Workload == "send" {
 			writeCells(&b, r.Peer, r.PeerSettings)
 		}
@@ -157,7 +165,7 @@ func performanceFigures(t *testing.T) string {
 	} {
 		b.WriteString("\n")
 		writeHeader(&b, table.title, "Peer", "SealMQ", "Times better")
-		for _, r := range v.Rows {
+		for _, r := range rows {
 			if r.Workload == table.workload {
 				m := r.medianRound()
 				writeCells(&b, r.Peer, r.format(m.Peer), r.format(m.Ours), ratioOf(r))
