@@ -2,6 +2,7 @@ package datadir
 
 import (
 	"errors"
+	"io/fs"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -123,6 +124,9 @@ func TestDestroyedKeysDoNotComeBack(t *testing.T) {
 	d := createDir(t)
 	if err := d.DestroyKeys(); err != nil {
 		t.Fatal(err)
+	}
+	if err := d.History(func() bool { return false }).Write("1", nil); !errors.Is(err, fs.ErrClosed) {
+		t.Errorf("writing the history without keys returns %v", err)
 	}
 	if err := d.Rings.RotateAll(d.WriteRings); err == nil {
 		t.Error("a late rotation writes the keys again")

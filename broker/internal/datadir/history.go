@@ -9,7 +9,6 @@ import (
 	"github.com/sealmq/sealmq/internal/atrest"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/files"
-	"github.com/sealmq/sealmq/raftlog"
 )
 
 const (
@@ -73,7 +72,7 @@ func (h HistoryFiles) isErased(sealed []byte) bool {
 	return err == nil && !slices.ContainsFunc(h.ring().Keys(), opens)
 }
 
-// Write replaces a file. It fails while the disk is nearly full.
+// Write replaces a file. It fails while the disk is nearly full, and with [fs.ErrClosed] after [Dir.StopWrites].
 func (h HistoryFiles) Write(name string, plaintext []byte) error {
 	if h.diskFull() {
 		return ErrNearlyFull
@@ -81,7 +80,7 @@ func (h HistoryFiles) Write(name string, plaintext []byte) error {
 	h.dir.writing.Lock()
 	defer h.dir.writing.Unlock()
 	if h.dir.closed {
-		return raftlog.ErrShutdown
+		return fs.ErrClosed
 	}
 	return h.writeLocked(name, plaintext)
 }

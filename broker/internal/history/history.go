@@ -50,6 +50,7 @@ type Group interface {
 type Files interface {
 	List() []string
 	Read(name string) ([]byte, error)
+	// Write returns fs.ErrClosed once the node has destroyed its keys, or has given up its directory.
 	Write(name string, plaintext []byte) error
 	Remove(name string) error
 }

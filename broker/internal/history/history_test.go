@@ -3,6 +3,7 @@ package history
 import (
 	"bytes"
 	"errors"
+	"log/slog"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -87,6 +88,22 @@ func TestErasureOnAFullDisk(t *testing.T) {
 	n.files.full = false
 	if n.store.save(); saved(1) || !saved(2) {
 		t.Errorf("the erased mailbox is saved: %v; the other one: %v", saved(1), saved(2))
+	}
+}
+
+// A node that leaves the cluster destroys its keys, and runs on until its removal is recorded.
+func TestNodeWithoutKeysReportsNoFailedSave(t *testing.T) {
+	n := newTestNode(t, 1, 1)
+	var logged bytes.Buffer
+	n.store.log = slog.New(slog.NewTextHandler(&logged, nil))
+	n.sampleMinute(t, 0)
+	n.files.closed = true
+	if n.store.save(); logged.Len() > 0 {
+		t.Errorf("after its keys are destroyed, the node logs %s", &logged)
+	}
+	n.files.closed, n.files.full = false, true
+	if n.store.save(); !bytes.Contains(logged.Bytes(), []byte("cannot save the history")) {
+		t.Errorf("with a full disk, the node logs %q", &logged)
 	}
 }
 

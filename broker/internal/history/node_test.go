@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"log/slog"
 	"maps"
 	"slices"
@@ -34,6 +35,7 @@ type memoryFiles struct {
 	mu     sync.Mutex
 	byName map[string][]byte
 	full   bool
+	closed bool
 }
 
 func (f *memoryFiles) List() []string {
@@ -51,6 +53,9 @@ func (f *memoryFiles) Read(name string) ([]byte, error) {
 func (f *memoryFiles) Write(name string, file []byte) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	if f.closed {
+		return fs.ErrClosed
+	}
 	if f.full {
 		return errors.New("full")
 	}

@@ -171,6 +171,9 @@ func (s *store) save() {
 	s.saving.Lock()
 	defer s.saving.Unlock()
 	err := cmp.Or(s.removeStaleFiles(), s.writeHours())
+	if errors.Is(err, fs.ErrClosed) {
+		return
+	}
 	if err != nil && !s.failing {
 		s.log.Warn("cannot save the history; it stays in memory", "err", err)
 	}
