@@ -348,7 +348,7 @@ generate: ## write the code and the reference pages that follow from settings, l
 	$(GO) test ./sidecar/rest -run TestOpenAPIFile -update
 	$(GO) test ./cmd/sealmq -run TestCLIDocument -update
 
-prove: ## power cuts, kills, partitions, damaged files, upgrades and checked histories, as root: over an hour; LONG=-long for hours, PROOF= for a small part
+prove: ## power cuts, kills, partitions, damaged files, upgrades and checked histories, as root: an hour or more; LONG=-long for hours, PROOF= for a small part
 	$(GO) test -count=1 -timeout 0 -v ./test/prove $(PROOF) $(LONG)
 
 prove-sample: ## CI's share of the proof: a few faults of each kind, the data of all releases, and an upgrade from the last
