@@ -142,7 +142,7 @@ func performanceFigures(t *testing.T) string {
 	v, calls, noBroker := result(t, "peers"), result(t, "calls"), result(t, "no-broker")
 	for _, other := range []*Versus{calls, noBroker} {
 		if originOf(v) != originOf(other) || v.Machine.CPU != other.Machine.CPU {
-			t.Errorf("peers is from %s, and another result from %s: run make bench-readme", originOf(v), originOf(other))
+			t.Errorf("peers is from %s, and another from %s: run make bench-readme", originOf(v), originOf(other))
 		}
 	}
 	rows := slices.Concat(v.Rows, noBroker.Rows)
