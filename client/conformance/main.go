@@ -3,7 +3,7 @@
 //
 //	go run ./client/conformance -sealmq bin/sealmq 'node client/typescript/test/driver.js'
 //
-// docs/reference/clients.md describes the suite and the drivers. With -lies, it tests the same clients against a node
+// README.md describes the drivers and the cases. With -lies, it tests the same clients against a node
 // that lies, as docs/internals/lying-node.md describes.
 package main
 

@@ -17,6 +17,8 @@ var (
 	codeSpan  = regexp.MustCompile("`[^`]*`")
 	link      = regexp.MustCompile(`\[[^\]]*\]\(([^)\s]+)\)`)
 	heading   = regexp.MustCompile(`(?m)^#+ +(.+)$`)
+	// keptAnchor keeps the links to a heading working after the heading has moved or changed.
+	keptAnchor = regexp.MustCompile(`<a id="([^"]+)"></a>`)
 )
 
 // releasedLinks are the places that released programs, packages and manifests send their users to.
@@ -95,6 +97,9 @@ func pageOf(text string) page {
 			anchor = fmt.Sprintf("%s-%d", anchorOf(h[1]), n)
 		}
 		p.anchors[anchor] = true
+	}
+	for _, a := range keptAnchor.FindAllStringSubmatch(text, -1) {
+		p.anchors[a[1]] = true
 	}
 	for _, l := range link.FindAllStringSubmatch(codeSpan.ReplaceAllString(text, ""), -1) {
 		p.links = append(p.links, l[1])

@@ -8,15 +8,23 @@ import (
 	"testing"
 )
 
-// The mailbox is empty, gets messages, has two leaders for one scrape, and then has none.
+// The mailbox is empty, gets messages, has two leaders for one scrape, and then has none. Another cluster
+// has a mailbox of the same name.
 const autoscalingCases = `tests:
 - interval: 1m
   input_series:
-  - {series: 'sealmq_mailbox_messages{mailbox="billing.orders",node="n1",state="ready"}', values: 0 7 7 stale}
-  - {series: 'sealmq_mailbox_messages{mailbox="billing.orders",node="n1",state="leased"}', values: 0 2 2 stale}
-  - {series: 'sealmq_mailbox_messages{mailbox="billing.orders",node="n1",state="dead"}', values: 4 4 4 stale}
-  - {series: 'sealmq_mailbox_messages{mailbox="billing.orders",node="n2",state="ready"}', values: _ _ 7 stale}
-  - {series: 'sealmq_mailbox_messages{mailbox="other",node="n3",state="ready"}', values: 5 5 5 5}
+  - series: 'sealmq_mailbox_messages{job="sealmq",mailbox="billing.orders",node="n1",state="ready"}'
+    values: 0 7 7 stale
+  - series: 'sealmq_mailbox_messages{job="sealmq",mailbox="billing.orders",node="n1",state="leased"}'
+    values: 0 2 2 stale
+  - series: 'sealmq_mailbox_messages{job="sealmq",mailbox="billing.orders",node="n1",state="dead"}'
+    values: 4 4 4 stale
+  - series: 'sealmq_mailbox_messages{job="sealmq",mailbox="billing.orders",node="n2",state="ready"}'
+    values: _ _ 7 stale
+  - series: 'sealmq_mailbox_messages{job="sealmq",mailbox="other",node="n3",state="ready"}'
+    values: 5 5 5 5
+  - series: 'sealmq_mailbox_messages{job="test",mailbox="billing.orders",node="n1",state="ready"}'
+    values: 99 99 99 99
   promql_expr_test:
   - {expr: %[1]q, eval_time: 0m, exp_samples: [{labels: '{}', value: 0}]}
   - {expr: %[1]q, eval_time: 1m, exp_samples: [{labels: '{}', value: 9}]}

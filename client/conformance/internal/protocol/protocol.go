@@ -1,5 +1,5 @@
 // Package protocol defines what the conformance runner and the driver of a client say to each other: one line of JSON
-// for each request and each answer. docs/reference/clients.md describes it for the authors of drivers.
+// for each request and each answer. client/conformance/README.md describes it for the authors of drivers.
 package protocol
 
 import (
