@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"syscall"
@@ -133,6 +134,73 @@ func TestWorkTimeLimit(t *testing.T) {
 	j.await("continued")
 	j.must(w.Process.Signal(syscall.SIGTERM))
 	j.awaitGone(w)
+}
+
+// trapAndHang is an ordinary script that cleans up after itself. The signal ends its command, and it goes on.
+const trapAndHang = `trap 'echo cleaned >&2' INT TERM; sleep 600; echo done`
+
+func TestWorkHardTimeLimit(t *testing.T) {
+	j := startJobs(t, "failures=1")
+	j.create("answers")
+	for _, wrong := range [][]string{{"5"}, {"2s", "--time-limit", "1s"}} {
+		stderr := j.exits(j.work("true", append([]string{"--hard-time-limit"}, wrong...)...), fail.ExitUsage)
+		if !strings.Contains(stderr, "--hard-time-limit") {
+			t.Errorf("%s: %s", wrong, stderr)
+		}
+	}
+	want := map[uint64]string{}
+	cases := [][2]string{
+		{trapAndHang, "time limit of 2s: exit status 0 after the signal"},
+		{`trap "exit 65" TERM; sleep 600`, "permanent failure: exit status 65"},
+		{`trap "exit 75" TERM; sleep 600`, ""},
+		{`printf "in time"`, ""},
+	}
+	if runtime.GOOS == "linux" {
+		cases = append(cases, [2]string{`timeout 600 sleep 600 >&3; true`, "time limit of 2s: signal: terminated"})
+	}
+	for _, tt := range cases {
+		if sent := j.send(tt[0], client.ReplyTo("answers")); tt[1] != "" {
+			want[sent.Seq] = tt[1]
+		}
+	}
+	j.must(syscall.Mkfifo(filepath.Join(j.dir, "alive"), 0o600))
+	alive, err := os.OpenFile(filepath.Join(j.dir, "alive"), os.O_RDONLY|syscall.O_NONBLOCK, 0)
+	j.must(err)
+	defer alive.Close()
+	j.work(`exec 3>alive; eval "$(cat)"`, "--hard-time-limit", "2s", "--concurrency", "6", "--later", "1h", "--reply")
+	if box := j.WaitIdle("jobs"); box.Parked != 1 || int(box.Dead) != len(want) {
+		t.Errorf("%+v", box)
+	}
+	for m, err := range j.owner.Peek(t.Context(), client.PeekFilter{Mailbox: "jobs"}) {
+		if j.must(err); m.LastError != nil && strings.HasSuffix(m.LastError.Text, want[m.Seq]) {
+			delete(want, m.Seq)
+		}
+	}
+	if len(want) > 0 {
+		t.Errorf("these last errors are missing: %v", want)
+	}
+	answers, err := j.owner.Receive(t.Context(), "answers", client.Max(10))
+	if j.must(err); len(answers) != 1 || string(answers[0].Body) != "in time" {
+		t.Errorf("the replies are %+v", answers)
+	}
+	alive.SetReadDeadline(time.Now().Add(clitest.Patience))
+	if _, err := io.ReadAll(alive); err != nil {
+		t.Errorf("a process of an overdue job still runs: %v", err)
+	}
+}
+
+func TestWorkWarnsOfALateSuccess(t *testing.T) {
+	j := startJobs(t, "failures=1")
+	j.send("true")
+	j.send(trapAndHang)
+	work := j.work(`eval "$(cat)"`, "--time-limit", "2s", "-q")
+	if box := j.WaitIdle("jobs"); box.Dead+box.Parked != 0 {
+		t.Errorf("%+v", box)
+	}
+	work.interrupt()
+	if stderr := j.exits(work, 0); strings.Count(stderr, "--hard-time-limit") != 1 || !strings.Contains(stderr, "seq 2") {
+		t.Errorf("the warnings are: %s", stderr)
+	}
 }
 
 func TestWorkAcknowledgesDespiteChildren(t *testing.T) {

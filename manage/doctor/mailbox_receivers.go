@@ -15,8 +15,8 @@ const (
 	// stuckMillis is how long a worker holds its messages without getting others before it is named.
 	stuckMillis = 30_000
 
-	adviceOnHangs = "restart it with a time limit for its jobs, which is --time-limit for sealmq work, TimeLimit in " +
-		"Go, timeLimit in Node.js, and time_limit in Python and HTTP"
+	adviceOnHangs = "restart it with a time limit for its jobs, which is --hard-time-limit for sealmq work, " +
+		"TimeLimit in Go, timeLimit in Node.js, and time_limit in Python and HTTP"
 )
 
 // selectReceivers returns the connections that answer pings and have at least some rank, the highest first.

@@ -80,6 +80,24 @@ func (g *guard) start(cmd *exec.Cmd) (*processGroup, error) {
 func (p *processGroup) Terminate() { syscall.Kill(-p.id, syscall.SIGTERM) }
 func (p *processGroup) Kill()      { syscall.Kill(-p.id, syscall.SIGKILL) }
 
+// KillSession also kills the program's processes that have moved to another group, as the command timeout does. It
+// finds them only on systems that list their processes in /proc.
+func (p *processGroup) KillSession() {
+	p.Kill()
+	listed, _ := os.ReadDir("/proc")
+	for _, entry := range listed {
+		id, err := strconv.Atoi(entry.Name())
+		if err != nil {
+			continue
+		}
+		session, _ := unix.Getsid(id)
+		group, _ := unix.Getpgid(id)
+		if session == p.id && group > 1 {
+			syscall.Kill(-group, syscall.SIGKILL)
+		}
+	}
+}
+
 // IsEmpty reports whether all processes of the group have ended.
 func (p *processGroup) IsEmpty() bool { return syscall.Kill(-p.id, 0) != nil }
 

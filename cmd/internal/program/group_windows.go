@@ -103,3 +103,6 @@ func WasAskedToStop(exit *exec.ExitError) bool {
 
 // HasNoReader reports false: Windows does not tell without a write.
 func HasNoReader(io.Writer) bool { return false }
+
+// KillSession is Kill, because no process can leave a job object.
+func (p *processGroup) KillSession() { p.Kill() }

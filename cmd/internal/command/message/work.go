@@ -60,10 +60,11 @@ that it left running are killed.
 To send onward without duplicates, the program runs "sealmq send --step NAME" on every
 delivery. That command finds the message in SEALMQ_MESSAGE_STEP_ORIGIN.
 
-A program that exceeds --time-limit is terminated with its child processes, and killed if
-it still runs after the --grace period. The exit codes 0, 65 and 75 keep their meaning, so
-a program that gives up must not exit with 0. Any other end is a failure, and the worker
-continues. Without a limit, a program that hangs keeps its message.
+A program that exceeds --hard-time-limit is terminated with its child processes, and killed
+if it still runs after the --grace period. The exit codes 65 and 75 keep their meaning. Any
+other end is a failure, even exit code 0, and the worker continues. --time-limit differs in
+that exit code 0 still acknowledges the message. Use it only for a program that finishes its
+work after the signal. Without a limit, a program that hangs keeps its message.
 
 Messages with the same ordering key (send --order-key) run one after another, whatever
 --concurrency is and however many workers there are. A message that is retried holds up
@@ -80,7 +81,7 @@ reply-to mailbox is itself a reply. It is processed, but gets no reply.`
 
 const workExample = `  sealmq work jobs -- ./handle-job
   sealmq work 'billing.>' --concurrency 8 -- python3 bill.py
-  sealmq work jobs --time-limit 5m -- ./handle-job
+  sealmq work jobs --hard-time-limit 5m -- ./handle-job
   sealmq work shout --reply -- tr a-z A-Z`
 
 // The exit codes by which a program gives a verdict. They are EX_DATAERR and EX_TEMPFAIL of sysexits.h, and part of
@@ -119,7 +120,10 @@ func NewWorkCommand(a *cli.App) *cobra.Command {
 	f := c.Flags()
 	f.IntVar(&w.concurrency, "concurrency", 1, "run up to `N` programs concurrently")
 	f.BoolVar(&w.reply, "reply", false, "send the program's standard output as the reply")
-	f.StringVar(&w.timeLimit, "time-limit", "none", "terminate a program that runs for longer than this `TIME`")
+	f.StringVar(&w.hardTimeLimit, "hard-time-limit", "none",
+		"terminate a program that runs for longer than this `TIME`, and fail its message")
+	f.StringVar(&w.timeLimit, "time-limit", "none",
+		"terminate a program that runs for longer than this `TIME`, but accept its exit code 0")
 	f.DurationVar(&w.grace, "grace", 20*time.Second,
 		"how long programs may continue after an interrupt, or after their time limit")
 	f.DurationVar(&w.later, "later", 30*time.Second, "retry delay after exit code 75, 100ms to 12h")
@@ -139,6 +143,7 @@ type work struct {
 	concurrency         int
 	grace, later, lease time.Duration
 	timeLimit           string
+	hardTimeLimit       string
 	reply, expired      bool
 	passCredentials     bool
 	recordStderr        bool
@@ -163,10 +168,8 @@ func (w *work) check() (err error) {
 	case w.later < 100*time.Millisecond || w.later > client.DelayMost:
 		return fail.Usage("--later %v: must be from 100ms to %v", w.later, client.DelayMost)
 	}
-	w.limit.grace = max(w.grace, killAfter)
-	if w.limit.time, err = parse.TimeLimit(w.timeLimit); err != nil {
-		return fail.Usage("--time-limit %q: must be a duration of at least 1ms with its unit, such as 5m, or none",
-			w.timeLimit)
+	if w.limit, err = parseRunLimit(w.timeLimit, w.hardTimeLimit, w.grace); err != nil {
+		return err
 	}
 	if w.path, err = exec.LookPath(w.args[0]); err != nil {
 		return w.cannotStart(err)
@@ -258,6 +261,8 @@ func (w *work) handle(ctx context.Context, m *client.Message) error {
 	p.stdout.redirect(io.Discard)
 	p.stderr.redirect(w.Out.Stderr)
 	switch {
+	case errors.Is(err, errLateSuccess):
+		return stderr.failure(w.limit.explainFailure(err), 0)
 	case p.overdue && err != nil:
 		return client.NackWith(fmt.Errorf("the program exceeded its time limit of %v", w.limit.time))
 	case p.overdue && exit != nil:
@@ -274,7 +279,13 @@ func (w *work) handle(ctx context.Context, m *client.Message) error {
 			"the program's reply is larger than 1 MiB: make it write less, or make it send the result itself")
 	case exit != nil:
 		return w.verdictOf(exit, &stderr, false)
-	case !reply:
+	}
+	if p.overdue {
+		w.Out.Line(fmt.Sprintf("warning: %s: the program exceeded its time limit of %v, but its exit code 0 counts as a "+
+			"success. If the signal can leave its work unfinished, use --hard-time-limit instead of --time-limit",
+			aboutJob(m), w.limit.time))
+	}
+	if !reply {
 		return nil
 	}
 	if err := w.sendReply(tracecontext.NewContext(ctx, trace), m, output.body); err != nil {
@@ -309,9 +320,10 @@ func (w *work) verdictOf(err error, stderr *stderrTail, overdue bool) error {
 	case exit.ExitCode() == programLater:
 		return client.NotNow(w.later)
 	case exit.ExitCode() == programNever:
-		return stderr.failure(fmt.Errorf("the program reported a permanent failure: %w", err), exit, client.Final())
+		return stderr.failure(fmt.Errorf("the program reported a permanent failure: %w", err), exit.ExitCode(),
+			client.Final())
 	case overdue:
-		return stderr.failure(fmt.Errorf("the program exceeded its time limit of %v: %w", w.limit.time, err), exit)
+		return stderr.failure(w.limit.explainFailure(err), exit.ExitCode())
 	case !w.reply && program.HasNoReader(w.Out.Stdout), program.HasNoReader(w.Out.Stderr):
 		// Every program that prints would fail. Ctrl-C causes this too, by ending the rest of a pipeline.
 		w.giveUp(&fail.Error{Exit: fail.ExitFailure, Code: "closed_stdout",
@@ -320,7 +332,7 @@ func (w *work) verdictOf(err error, stderr *stderrTail, overdue bool) error {
 	case program.WasAskedToStop(exit) && trueEnd(w.taking) != nil:
 		return errInterrupted // a service manager has signalled all processes of the service
 	}
-	return stderr.failure(fmt.Errorf("the program failed: %w", err), exit)
+	return stderr.failure(fmt.Errorf("the program failed: %w", err), exit.ExitCode())
 }
 
 // notStarted releases the message of a program that did not start, without counting a failure. It stops the command

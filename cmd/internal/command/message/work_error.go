@@ -3,7 +3,6 @@ package message
 import (
 	"fmt"
 	"io"
-	"os/exec"
 	"strings"
 
 	"github.com/sealmq/sealmq/client"
@@ -32,8 +31,8 @@ func (s *stderrTail) text() string {
 
 // failure returns the verdict for a program that has failed. Its exit code and the end of its standard error, if that
 // was recorded, become the message's last error.
-func (s *stderrTail) failure(err error, exit *exec.ExitError, opts ...client.NackOption) error {
-	opts = append(opts, client.Fail(uint32(max(exit.ExitCode(), 0)))) // a program that was killed has no exit code
+func (s *stderrTail) failure(err error, exitCode int, opts ...client.NackOption) error {
+	opts = append(opts, client.Fail(uint32(max(exitCode, 0)))) // a program that was killed has no exit code
 	if text := s.text(); text != "" {
 		opts = append(opts, client.Cause(fmt.Errorf("%w: %s", err, text)))
 	}

@@ -30,13 +30,6 @@ type job struct {
 	overdue        bool // the program has exceeded its time limit
 }
 
-// runLimit says when a program is terminated, and how much later it is killed. It takes the place of client.TimeLimit,
-// which would stop the worker instead of the program, and would also cut short the sending of a reply.
-type runLimit struct {
-	time  time.Duration // 0 for no limit
-	grace time.Duration
-}
-
 func startJob(programs *program.Set, cmd *exec.Cmd) (*job, error) {
 	stdout, err := startRelay(cmd.Stdout)
 	if err != nil {
@@ -64,7 +57,8 @@ func startJob(programs *program.Set, cmd *exec.Cmd) (*job, error) {
 
 // finish gives the program its input, and returns when none of its processes is left. exit is the result of
 // exec.Cmd.Wait. err says that exit means nothing: the body could not be read to its end, the reply has no end,
-// or ctx has ended. reply says that standard output is a reply, which may still be on its way through a filter.
+// the success came after a hard limit, or ctx has ended. reply says that standard output is a reply, which may still be
+// on its way through a filter.
 func (p *job) finish(ctx context.Context, body io.ReadCloser, reply bool, limit runLimit) (exit, err error) {
 	defer body.Close()
 	input := &watchedReader{from: body}
@@ -95,15 +89,22 @@ func (p *job) finish(ctx context.Context, body io.ReadCloser, reply bool, limit 
 		}
 		break
 	}
-	if err != nil {
+	isCutOff := p.overdue && limit.isHard
+	switch {
+	case err != nil:
 		p.end(ctx.Err() != nil)
-	} else if exit == nil && reply {
+	case exit == nil && isCutOff:
+		err = errLateSuccess
+	case exit == nil && reply:
 		err = p.stdout.awaitEnd(ctx, outputWithin)
+	}
+	if isCutOff {
+		p.KillSession()
 	}
 	p.Close()
 	p.stdin.Close()
 	drain := drainAfterSuccess
-	if exit != nil {
+	if exit != nil || isCutOff {
 		drain = drainAfterFailure
 	}
 	p.stdout.awaitEnd(ctx, drain)
