@@ -375,8 +375,8 @@ func (c *Client) emit(e Event) {
 	if q.closed {
 		return
 	}
-	// Programs keep state by these, and they are rare.
-	needed := e.Kind == EventRestored || e.Kind == EventOutage || e.Kind == EventRecovered
+	// Programs keep state by these or must not miss them, and they are rare.
+	needed := e.Kind == EventRestored || e.Kind == EventOutage || e.Kind == EventRecovered || e.Kind == EventNewOwner
 	if q.bytes >= eventsBytes && !needed {
 		q.waiting[len(q.waiting)-1].Missed++
 		return

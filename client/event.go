@@ -32,6 +32,9 @@ const (
 	EventDead EventKind = "dead"
 	// EventNewKey reports that the pin of Name was updated to the key with Fingerprint, which the previous key signed.
 	EventNewKey EventKind = "new_key"
+	// EventNewOwner reports that the pin of Mailbox has moved from the owner FormerName to Name, whose key has
+	// Fingerprint, because the organisation has signed a newer title. Name can read what the client sends from now on.
+	EventNewOwner EventKind = "new_owner"
 	// EventCertificateEnding reports that the client's certificate expires soon, at Until. It is emitted once a day.
 	EventCertificateEnding EventKind = transport.EventCertificateEnding
 	// EventCertificateRenewed reports that the client fetched a new certificate, which expires at Until.
@@ -61,12 +64,17 @@ type Event struct {
 
 	// Missed is the number of events that were dropped after this one because OnEvent was too slow.
 	Missed int
+
+	FormerName string
 }
 
 // String formats the event as a log line. The line may contain mailbox and identity names, but never a body or header.
 func (e Event) String() string {
 	words := strings.Fields(strings.Join([]string{string(e.Kind), e.Node, e.Mailbox, e.Name, e.Fingerprint}, " "))
 	line := strings.Join(words, " ")
+	if e.FormerName != "" {
+		line += ", instead of " + e.FormerName
+	}
 	if e.Message != nil {
 		line += fmt.Sprintf(", message %v, attempt %d", e.Message.ID, e.Message.Attempt)
 	}

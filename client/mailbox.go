@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"slices"
@@ -469,14 +470,28 @@ func (b *mailbox) pinOwner(ctx context.Context, next *resolved) error {
 	before := b.cachedView() // No reply is waiting while a session is renewed.
 	claim.ReplyOnly = untitled && (claim.MayAwaitReplies() || before != nil && before.ReplyOnly)
 	next.ReplyOnly = claim.ReplyOnly
-	moved, unsaved, err := b.c.directory.PinOwner(&claim, next.Record, next.Newest)
+	moves, unsaved, err := b.c.directory.PinOwner(&claim, next.Record, next.Newest)
 	if unsaved != nil {
 		b.c.log.Warn("cannot pin a key record", "error", unsaved)
 	}
-	if moved {
+	if moves.Key {
 		b.c.reportNewKey(next.Signer)
 	}
+	if moves.FormerOwner != "" {
+		b.reportNewOwner(next, moves.FormerOwner)
+	}
 	return err
+}
+
+// reportNewOwner warns that the pin of the mailbox has followed a title to another owner, and emits an [EventNewOwner].
+// A log may not have the name of a mailbox, so it gets the ID.
+func (b *mailbox) reportNewOwner(next *resolved, former string) {
+	const what = "a mailbox has a new owner with a newer title, which can read what is sent from now on"
+	owner := next.Signer
+	b.c.log.Warn(what, "mailbox_id", hex.EncodeToString(next.Ref.ID[:]), "former_owner", former, "owner", owner.Name)
+	b.c.opts.reporter.reportWarning(what)
+	b.c.emit(Event{Kind: EventNewOwner, Mailbox: b.name, FormerName: former, Name: owner.Name,
+		Fingerprint: envelope.Fingerprint(owner.Key)})
 }
 
 // repin makes this identity the pinned owner of a mailbox that it has made, or forgets one of its own that it has

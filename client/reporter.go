@@ -65,6 +65,16 @@ func (r *reporter) reportFailure(what string, m *Message, err error) {
 	r.printReport(text)
 }
 
+// reportWarning prints something that the program's operator should know, unless it was printed lately.
+func (r *reporter) reportWarning(what string) {
+	if r == nil {
+		return
+	}
+	if _, allowed := r.limit.Allow(what); allowed {
+		r.printReport(what + ". " + reportAdvice)
+	}
+}
+
 // reportedCode returns the code of an error of this package, and otherwise the verdict of a handler's error.
 func reportedCode(err error) string {
 	if e, ok := errors.AsType[*Error](err); ok && e != nil {

@@ -1,7 +1,10 @@
 package clienttest_test
 
 import (
+	"bytes"
 	"errors"
+	"fmt"
+	"log/slog"
 	"strings"
 	"testing"
 	"time"
@@ -35,6 +38,39 @@ func TestRunningSenderFollowsANewerTitle(t *testing.T) {
 	bob.gets("to bob")
 	if sam.receipts(1)[0].Proof == nil {
 		t.Fatal("the former owner's receipt has no proof")
+	}
+}
+
+func TestSenderReportsAMovedOwnerOnce(t *testing.T) {
+	ann, sam := enforcing(t)
+	ctx, bob := t.Context(), serviceOf(t, ann.cluster, "bob")
+	sam.Close()
+	var log bytes.Buffer
+	var events []string
+	o := sam.cluster.Identity("sam")
+	o.Logger = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
+	o.OnEvent = func(e client.Event) {
+		if e.Kind == client.EventNewOwner || e.Kind == client.EventNewKey {
+			events = append(events, fmt.Sprint(e.Kind, " ", e.Mailbox, " ", e.FormerName, " ", e.Name))
+		}
+	}
+	sam.Client = sam.cluster.Connect(o)
+	sam.send("to ann")
+	sure(0, ann.DeleteMailbox(ctx, "box"))
+	box := sure(bob.CreateMailbox(ctx, "box"))
+	if _, err := sam.Send(ctx, "box", []byte("refused")); err == nil {
+		t.Fatal("the sender needs no newer title")
+	}
+	bob.putStatements(ca.Encode(sure(bob.organisation().SignTitle("bob", "box", 0))))
+	sam.send("to bob")
+	sam.send("to bob again")
+	sam.Close()
+	if fmt.Sprint(events) != "[new_owner box ann bob]" {
+		t.Errorf("the events are %q", events)
+	}
+	want := fmt.Sprintf("mailbox_id=%x former_owner=ann owner=bob", box.ID[:])
+	if strings.Count(log.String(), want) != 1 || strings.Contains(log.String(), "=box") {
+		t.Errorf("the log has %s", &log)
 	}
 }
 

@@ -55,12 +55,12 @@ func (d *Directory) findExactTitle(q lookup, now time.Time) (signed time.Time) {
 
 // PinOwner is [pinstore.Store.PinOwner]. After a refused owner, the next check looks for a newer title.
 func (d *Directory) PinOwner(claim *pinstore.OwnerClaim, record *envelope.KeyRecord, newest *pinstore.Record,
-) (moved bool, unsaved, err error) {
-	moved, unsaved, err = d.Pins.PinOwner(claim, record, newest)
+) (moves pinstore.Moves, unsaved, err error) {
+	moves, unsaved, err = d.Pins.PinOwner(claim, record, newest)
 	if errors.As(err, new(*pinstore.OwnerChangedError)) {
 		d.expireTitles(claim.Name)
 	}
-	return moved, unsaved, err
+	return moves, unsaved, err
 }
 
 // judgeOwner returns an error unless an owner has a signed name, and a title if it needs one.

@@ -73,6 +73,14 @@ func (all *pinned) mayYield(box owner, c *OwnerClaim) bool {
 	return box.origin.marks&markOlder == 0 || c.Title.By.Chosen
 }
 
+// findOtherOwner returns the name of the pinned owner if the claim would have to replace it, and otherwise "".
+func (all *pinned) findOtherOwner(c *OwnerClaim) string {
+	if box, found := all.ownerOf(c.Mailbox); found && box.name != c.Name && !all.isPresumedOwn(c) {
+		return box.name
+	}
+	return ""
+}
+
 // judgeOtherOwner decides about another owner than the pinned one. A title from before the pin proves nothing against
 // it: a node may have kept one that was withdrawn.
 func (all *pinned) judgeOtherOwner(box owner, c *OwnerClaim) (pinChange, error) {

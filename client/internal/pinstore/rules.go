@@ -390,7 +390,7 @@ func (all *pinned) isPresumedOwn(c *OwnerClaim) bool {
 func (all *pinned) judgeOwner(c *OwnerClaim) (pinChange, error) {
 	if box, found := all.ownerOf(c.Mailbox); found && box.name == c.Name {
 		return all.confirmOwner(c)
-	} else if found && !all.isPresumedOwn(c) {
+	} else if all.findOtherOwner(c) != "" {
 		return all.judgeOtherOwner(box, c)
 	}
 	if err := c.Wanted.Check(&c.Claim); err != nil {

@@ -77,17 +77,25 @@ func (p *Store) Recall(cluster, mailbox string, own func(string, [32]byte) bool)
 	return n, err
 }
 
+// Moves says which pins a call of PinOwner has moved without a person's decision.
+type Moves struct {
+	Key         bool   // The owner's pin has moved to a successor of its key.
+	FormerOwner string // This owner has yielded the mailbox to a newer title.
+}
+
 // PinOwner compares the owner of a key record with the pins, and pins what is new: owner, key and record. n is the
-// newest record that the client knows. moved reports that the pin has moved to a successor of its key. unsaved is a
-// failure to write that the caller may ignore, so that a full disk does not separate services that know each other.
+// newest record that the client knows. unsaved is a failure to write that the caller may ignore, so that a full disk
+// does not separate services that know each other.
 func (p *Store) PinOwner(c *OwnerClaim, record *envelope.KeyRecord, n *Record,
-) (moved bool, unsaved, err error) {
+) (moves Moves, unsaved, err error) {
 	var s Standing
 	var needed bool
+	var former string
 	err = p.applyRule(func(all *pinned) (change pinChange, err error) {
 		if change, err = all.judgeOwner(c); err != nil {
 			return change, err
 		}
+		former = all.findOtherOwner(c)
 		_, found := all.owners[c.Mailbox]
 		found = found || change != nil
 		if c.Name != c.Me {
@@ -105,10 +113,13 @@ func (p *Store) PinOwner(c *OwnerClaim, record *envelope.KeyRecord, n *Record,
 		}
 		return change, nil
 	})
-	if errors.Is(err, errUnwritten) && !needed {
-		return false, err, nil
+	switch {
+	case errors.Is(err, errUnwritten) && !needed:
+		return Moves{}, err, nil
+	case err != nil:
+		return Moves{}, nil, err
 	}
-	return err == nil && s.Moved, nil, err
+	return Moves{s.Moved, former}, nil, nil
 }
 
 // Repin makes me the pinned owner of a mailbox that it has created, or forgets one of its own that it has deleted.

@@ -1,5 +1,6 @@
 // Running clients apply the rules of following-vectors.test.js.
 import assert from 'node:assert/strict'
+import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
 import { after, test } from 'node:test'
 import { Connection } from '../dist/client/conn/connection.js'
@@ -16,7 +17,9 @@ const [ann, bob] = [await cluster.client('ann'), await cluster.client('bob')]
 test('a running sender follows a newer title, also for an owner that Go has pinned', async () => {
   await ann.ensureMailbox('box')
   await cluster.go('--as sam send box first')
-  const sam = await cluster.client('sam')
+  const [sam, moves] = [await cluster.client('sam'), []]
+  sam.on('newOwner', (...names) => moves.push(names))
+  sam.on('newKey', (name) => moves.push(name))
   await sam.send('box', 'second')
   await cluster.go('--as ann mailbox rm box --yes')
   await bob.ensureMailbox('box')
@@ -24,6 +27,7 @@ test('a running sender follows a newer title, also for an owner that Go has pinn
   await cluster.go('org title bob box')
   await sam.send('box', 'third')
   assert.deepEqual(await take(bob, 'box'), ['third'])
+  assert.deepEqual(moves, [['box', 'bob', 'ann']])
 
   // Go reads what Node.js has noted.
   await sam.close()
@@ -31,6 +35,14 @@ test('a running sender follows a newer title, also for an owner that Go has pinn
   await cluster.go('--as ann mailbox create box')
   await cluster.go('org title ann box')
   await cluster.go('--as sam send box fourth')
+
+  // Without a listener, the event becomes a warning of the process.
+  await cluster.go('--as ann mailbox rm box --yes')
+  await bob.ensureMailbox('box')
+  await cluster.go('org title bob box')
+  const warned = once(process, 'warning')
+  await (await cluster.client('sam', { quiet: false })).send('box', 'fifth')
+  assert.match((await warned)[0].message, /a mailbox has a new owner.*'newOwner'/)
 })
 
 test('a sender whose signed name has expired warns, and still sends', async (t) => {

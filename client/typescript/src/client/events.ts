@@ -15,6 +15,8 @@ export interface Notices {
   restore: [restore: { [K in keyof Restore]: Restore[K] }]
   /** A pin was updated to a new key, which the pinned key or the organisation has signed. */
   newKey: [name: string, fingerprint: string]
+  /** The pin of a mailbox has followed a newer title to another owner, which can read what is sent from now on. */
+  newOwner: [mailbox: string, owner: string, formerOwner: string]
   /** The client fetched its renewed certificate. */
   certificate: [until: Date]
   /** The client refused a message and returned it to the mailbox. The application did not see it. */

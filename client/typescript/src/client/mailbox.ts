@@ -306,9 +306,9 @@ export class Mailbox {
     const replyOnly = intrudes && !claim.titled && (mayAwaitReplies(claim) || this.#latest?.known.replyOnly === true)
     let needed = true
     try {
-      const standing = await pins.decide((all, changes) => {
+      const { standing, former } = await pins.decide((all, changes) => {
         needed = true
-        const { isNew, standing } = pinOwner(all, changes, { ...claim, replyOnly })
+        const { isNew, standing, former } = pinOwner(all, changes, { ...claim, replyOnly })
         needed = standing !== undefined && changes.length > 0
         const owner = all.owners.get(this.name)
         if (newest && (isNew || owner)) {
@@ -317,9 +317,10 @@ export class Mailbox {
             !stored || (stored.hash !== newest.hash && (stored.key !== newest.key || admits(stored, record)))
           if (newer) changes.push(recordEntry(this.name, newest))
         }
-        return standing
+        return { standing, former }
       }, PATIENCE.attempt)
       if (standing?.moved) emit('newKey', signer.name, signer.fingerprint)
+      if (former) emit('newOwner', this.name, signer.name, former)
     } catch (e) {
       directory.noteRefusal(signer.name, e)
       if (needed || !isCode(e, 'config')) throw e

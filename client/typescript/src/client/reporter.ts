@@ -35,6 +35,9 @@ export class Reporter {
       case 'warning':
         this.#printLimited(event, `${code}`, Infinity)
         break
+      case 'newOwner':
+        this.#printLimited(event, 'a mailbox has a new owner, which can read what is sent from now on', REPORT_EVERY)
+        break
       case 'dead':
         if (working) this.#printLimited(event, 'a message was moved to the dead-letter queue', REPORT_EVERY)
         break

@@ -47,8 +47,22 @@ export function unexpected(e: Expected | undefined, c: Claim): SealMQError | und
   )
 }
 
-/** Compares an owner and its key with the pins, and pins what is new. `standing` is missing for the client itself. */
-export function pinOwner(all: Pinned, changes: Change[], claim: OwnerClaim): { isNew: boolean; standing?: Standing } {
+/** The name of the pinned owner, if the claim would have to replace it. */
+function findOtherOwner(all: Pinned, claim: OwnerClaim): string | undefined {
+  const name = all.ownerOf(claim.mailbox)?.name
+  return name === claim.signer.name || isPresumedOwn(all, claim) ? undefined : name
+}
+
+interface PinnedOwner {
+  isNew: boolean
+  /** This is missing for the client itself. */
+  standing?: Standing
+  /** The owner that has yielded the mailbox to a newer title. */
+  former?: string
+}
+
+/** Compares an owner and its key with the pins, and pins what is new. */
+export function pinOwner(all: Pinned, changes: Change[], claim: OwnerClaim): PinnedOwner {
   const { signer, mailbox, me } = claim
   const isNew = judgeOwner(all, changes, claim)
   const standing = signer.name === me ? undefined : meet(all, changes, signer, claim)
@@ -58,7 +72,7 @@ export function pinOwner(all: Pinned, changes: Change[], claim: OwnerClaim): { i
   // A copy of the credentials' owner is not learned.
   if (all.ownerOf(mailbox)?.name === signer.name) changes.push(ownerEntry(mailbox, signer.name))
   else changes.push(...ownerEntries(claim, before?.name === me ? '' : before?.name))
-  return { isNew, standing }
+  return { isNew, standing, former: findOtherOwner(all, claim) }
 }
 
 /** Compares the name of a mailbox's owner with the pins, and returns whether it is to be pinned now. */
@@ -66,7 +80,7 @@ export function judgeOwner(all: Pinned, changes: Change[], claim: OwnerClaim): b
   const { signer: c, mailbox, me, wanted, asker } = claim
   const pinned = all.ownerOf(mailbox)
   if (pinned?.name === c.name) return confirmOwner(all, claim)
-  if (pinned && !isPresumedOwn(all, claim)) {
+  if (pinned && findOtherOwner(all, claim)) {
     const yields = !wanted?.key && !unexpected(wanted, c) && !unexpected(asker, c) && mayYield(all, pinned, claim)
     if (yields && hasNewerTitle(pinned, claim)) return true
     throw rival(all, changes, claim, pinned.name, yields ? adviseTitle(claim) : undefined)
