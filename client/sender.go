@@ -387,6 +387,9 @@ func (s *Sender) nextSafeBatchLocked(now time.Time) *batch {
 // nextBatchLocked returns the oldest batch that is not under way. It returns nil if there is none, or if that batch
 // must wait for the results of earlier ones.
 func (s *Sender) nextBatchLocked() *batch {
+	if s.carriesCopies {
+		return s.nextCopiesLocked()
+	}
 	for _, b := range s.batches {
 		if !b.inFlight {
 			if b.waits > 0 || b.barrier && b != s.batches[0] {

@@ -10,6 +10,9 @@ import (
 // How a sender carries the copies of fan-outs: a copy has its ID and its header like any message, but no bytes of its
 // own. It is sealed for each frame, from the one body that its fan-out has. Memory therefore does not grow with the
 // number of mailboxes, and a copy that waits for a full mailbox takes no room from others.
+//
+// Copies come from calls that overlap, so they have no order. A mailbox that is too full for one may have room for a
+// smaller one, which therefore must not wait behind it.
 
 // copySender returns the sender that the mailbox has for copies. Those with [FailFast] have their own, in which no
 // message waits for room in the mailbox.
@@ -24,6 +27,25 @@ func (b *mailbox) copySender(failFast bool) *Sender {
 		*s = newCopySender(b)
 	}
 	return *s
+}
+
+// retireCopySender makes later copies go to a new sender, because this one has a copy that waits for room.
+func (b *mailbox) retireCopySender(s *Sender) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.patientCopies == s {
+		b.patientCopies = nil
+	}
+}
+
+// nextCopiesLocked returns the batch that has waited longest for an attempt, or nil if all are under way.
+func (s *Sender) nextCopiesLocked() (next *batch) {
+	for _, b := range s.batches {
+		if !b.inFlight && (next == nil || b.sentAt.Before(next.sentAt)) {
+			next = b
+		}
+	}
+	return next
 }
 
 func newCopySender(b *mailbox) *Sender {

@@ -146,6 +146,9 @@ func (s *Sender) failAttemptLocked(p *Pending, e *Error) (again bool) {
 		return false
 	}
 	p.last, s.held = d.err, d.err
+	if s.carriesCopies && e.Code == CodeFull {
+		s.box.retireCopySender(s)
+	}
 	if p.unknown {
 		s.armTimerLocked(p.since.Add(resendFor))
 	}

@@ -49,8 +49,9 @@ func RequireAll() SendOption { return func(p *Pending) { p.options().requireAll 
 // skipped mailboxes are no error without [RequireAll]. A subscriber is not skipped, but fails with [CodeKeyChanged], if
 // its title or its signed name has expired, or if the organisation has signed another key for it.
 //
-// Within a second of an earlier publish, copies leave for its subscribers while the nodes list the present ones. If
-// that listing then fails or leaves no recipient, the error has an unknown outcome, and none of those three codes.
+// Within a second of an earlier publish, copies leave for its subscribers while the nodes list the present ones. A
+// mailbox that has stored such a copy is a recipient, even if it is deleted meanwhile. If the call fails without a
+// recipient while a copy may be stored, the error has an unknown outcome, and none of those three codes.
 //
 // A full or paused subscriber is retried until ctx is done, which delays the return. To report it at once, pass
 // [FailFast] and a [Key], and repeat the call later with the same key.
@@ -83,6 +84,9 @@ func (c *Client) publish(ctx context.Context, topic string, body []byte, opts []
 		return f.failPublish(topic, Published{}, err)
 	}
 	results := f.sendToListed(ctx, listed)
+	if len(results) == 0 {
+		return Published{}, c.explainEmptyTopic(topic)
+	}
 	var p Published
 	requireAll := f.message.extra != nil && f.message.extra.requireAll
 	for _, r := range results {
@@ -120,6 +124,9 @@ func (c *Client) Subscribers(ctx context.Context, topic string, allowed ...strin
 	listed, err := c.listSubscribers(ctx, topic)
 	if err != nil {
 		return nil, err
+	}
+	if len(listed.names) == 0 {
+		return nil, c.explainEmptyTopic(topic)
 	}
 	check := &subscribers{c: c, allowed: allowed}
 	var all []Subscriber

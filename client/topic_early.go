@@ -74,7 +74,7 @@ func (f *fanout) listWhileSending(ctx context.Context, topic string) (subscriber
 		return fresh, err
 	}
 	c.recentLists.replace(topic, fresh, c.now())
-	if len(recent.names) > 0 {
+	if len(recent.names) > 0 || len(fresh.names) == 0 {
 		return fresh, nil
 	}
 	return fresh, cmp.Or(f.checkMessage(ctx, nil), f.begin(ctx)) // A lazy client knows the cluster's limits only now.

@@ -119,26 +119,81 @@ func TestFalseIDInAListingAddsNoCopy(t *testing.T) {
 	})
 }
 
-// These codes promise that nothing was sent.
-func TestPublishWithoutRecipientsAdmitsItsEarlyCopies(t *testing.T) {
+func TestPublishWhenTheLastSubscriberLeaves(t *testing.T) {
+	wantNotFound := func(n newsroom, when string) {
+		if p, err := n.publish(); !errs.Is(err, CodeNotFound) || errs.As(err).Outcome != Definite || p.Recipients != nil {
+			n.Errorf("%s: %+v, %v", when, p, err)
+		}
+	}
 	inNewsroom(t, func(n newsroom) {
 		n.answerListings(fault{forged: new(wire.MailboxListReply)})
+		n.wantRecipients("news.a news.b")
+		wantNotFound(n, "after the list was forgotten")
+		n.wantStored("2 2")
+	})
+	inNewsroom(t, func(n newsroom) {
+		n.delete("news.a")
+		n.delete("news.b")
+		wantNotFound(n, "with refused early copies")
+	})
+	inNewsroom(t, func(n newsroom) {
+		n.f.onRequest(func(r *fakeRequest) fault {
+			if r.t == wire.TypeMailboxList {
+				return fault{forged: new(wire.MailboxListReply)}
+			}
+			return fault{mute: r.t == wire.TypeSend}
+		})
+		if _, err := n.publish(); err == nil || errs.Is(err, CodeNotFound) || errs.As(err).Outcome != Unknown {
+			n.Errorf("with early copies in doubt: %v", err)
+		}
+	})
+}
+
+// The code key_changed promises that nothing was sent.
+func TestPublishThatSkipsAllAdmitsItsEarlyCopies(t *testing.T) {
+	inNewsroom(t, func(n newsroom) {
+		stranger := *n.f.boxes["news.a"].info()
+		stranger.Owner, stranger.ID = "eve", [16]byte{1}
+		n.answerListings(fault{forged: &wire.MailboxListReply{Items: []wire.MailboxInfo{stranger}}})
+		n.delete("news.b")
 		if _, err := n.publish(); !errs.Is(err, CodeUnavailable) || errs.As(err).Outcome != Unknown {
 			n.Errorf("with early copies: %v", err)
 		}
-		if _, err := n.publish(); !errs.Is(err, CodeNotFound) || errs.As(err).Outcome != Definite {
-			n.Errorf("after the list was forgotten: %v", err)
-		}
-		n.wantStored("2 2")
-
-		n.f.onRequest(nil)
-		n.wantRecipients("news.a news.b")
-		n.delete("news.a")
-		n.delete("news.b")
-		if _, err := n.publish(); !errs.Is(err, CodeNotFound) || errs.As(err).Outcome != Definite {
-			n.Errorf("with refused early copies: %v", err)
-		}
 	})
+}
+
+func TestSmallCopyPassesALargeOneThatWaits(t *testing.T) {
+	for _, isQueuedBehind := range []bool{false, true} {
+		inNewsroom(t, func(n newsroom) {
+			n.delete("news.b")
+			time.Sleep(earlyWithin)
+			answer := make(chan struct{})
+			n.f.onRequest(func(r *fakeRequest) fault {
+				if m, ok := r.message.(*wire.Send); ok && len(m.Items[0].Sealed) > 50_000 {
+					<-answer
+					return fault{failure: &wire.Failure{Code: wire.CodeFull, RetryAfterMillis: 100}}
+				}
+				return fault{}
+			})
+			var calls sync.WaitGroup
+			defer calls.Wait()
+			calls.Go(func() { n.alice.Publish(n.Context(), "news.>", make([]byte, 60_000), AllowOwners("bob")) })
+			synctest.Wait()
+			if isQueuedBehind {
+				calls.Go(func() { n.wantRecipients("news.a") })
+				synctest.Wait()
+			}
+			close(answer)
+			time.Sleep(10 * time.Second)
+			began := time.Now()
+			for range 5 {
+				n.wantRecipients("news.a")
+			}
+			if time.Since(began) > 0 {
+				n.Errorf("small copies have waited for %v", time.Since(began))
+			}
+		})
+	}
 }
 
 // refuseSends makes one mailbox full.

@@ -40,12 +40,14 @@ func (c *Client) listSubscribers(ctx context.Context, topic string) (list subscr
 		list, err = c.topics.Fresh(ctx, c.transport, topic, fetch)
 		return err
 	})
-	if err == nil && len(list.names) == 0 {
-		e := errs.New(CodeNotFound, nil, "the topic has no subscriber: no mailbox that you may send to matches it")
-		e.Hint = advice.ForEmptyTopic(c.Principal(), topic, false)
-		return list, e
-	}
 	return list, errs.NotYet(err)
+}
+
+// explainEmptyTopic returns the error of a topic that no mailbox matches.
+func (c *Client) explainEmptyTopic(topic string) error {
+	e := errs.New(CodeNotFound, nil, "the topic has no subscriber: no mailbox that you may send to matches it")
+	e.Hint = advice.ForEmptyTopic(c.Principal(), topic, false)
+	return e
 }
 
 // fetchSubscribers asks a node for all pages of a topic's mailboxes. It does not repeat a request that has failed.

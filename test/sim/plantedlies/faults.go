@@ -31,9 +31,9 @@ var faults = []fault{
 		New:  "fresh, err := recent, error(nil)\nif recent.names == nil { fresh, err = c.listSubscribers(ctx, topic) }",
 	}}},
 	{"early-copy-denied", `copies: a publish has failed with not_found`, []overlay.Edit{{
-		File: "client/topic_early.go",
-		Old:  `f.c.recentLists.replace(topic, subscriberList{}, f.c.now())`,
-		New:  "f.c.recentLists.replace(topic, subscriberList{}, f.c.now())\nif true {\nreturn p, cause\n}",
+		File: "client/topic.go",
+		Old:  `if len(results) == 0 {`,
+		New:  `if len(listed.names) == 0 {`,
 	}}},
 	{"second-lookup-unchecked", `secrecy: a false owner of ann\S+moved`, []overlay.Edit{{
 		File: "client/topic.go",
