@@ -5,6 +5,8 @@ export CGO_ENABLED = 0
 export GOFLAGS += -trimpath
 # The modules that import SealMQ are built in a workspace, in which they share its packages too.
 WORKSPACE = GOWORK='$(CURDIR)/tools/modules.work'
+# The compiler of make packages and make vulns. It is newer than the toolchain of go.mod, which exact replay needs.
+RELEASE_GO = GOTOOLCHAIN=go1.27.3 $(GO)
 GOVULNCHECK = golang.org/x/vuln/cmd/govulncheck@v1.10.0
 SYSTEMS = linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64
 # What make prove does with whole clusters, and may not leave out.
@@ -57,47 +59,55 @@ SIM_EXACT = overlay=$$($(GO) run ./test/sim/exact bin/exact) && \
   $(SIM_BUILD) -overlay "$$overlay" -o bin/exact/sim.test && bin/exact/sim.test $${overlay:+-exact}
 SIM = $(if $(EXACT),$(SIM_EXACT),$(SIM_BUILD) -o bin/sim.test && bin/sim.test)
 
-# The tests with real clients. Their Python has thousands of files, so it is installed outside this tree, in a directory
-# that is named after its list of packages.
-INTEROP = test/interop
-PYTHON_ENV = $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/sealmq/interop-$(firstword $(shell cksum $(INTEROP)/python/packages.txt))
-BROWSER = $(INTEROP)/browser
-PYTHON_SOURCE = $(INTEROP)/python tools/docs/hooks.py
-
-# The programs for the tests of the chart are installed in the same way. CI needs only Helm.
-DEPLOY = test/deploy
+# Programs from conda-forge have thousands of files, so they are installed outside this tree. $(call prefix,NAME,FILES)
+# is the directory for the packages that FILES list, and changes with them.
 CACHE = $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/sealmq
-HELM_ENV = $(CACHE)/helm-$(firstword $(shell cksum $(DEPLOY)/helm.txt))
-KUBERNETES_ENV = $(CACHE)/kubernetes-$(firstword $(shell cksum $(DEPLOY)/kubernetes.txt))
+prefix = $(CACHE)/$1-$(firstword $(shell cat $2 | cksum))
+PYTHON_LINTERS = tools/lint/python.txt
+
+# The tests with real clients.
+INTEROP = test/interop
+INTEROP_LISTS = $(INTEROP)/python/packages.txt $(PYTHON_LINTERS)
+PYTHON_ENV = $(call prefix,interop,$(INTEROP_LISTS))
+BROWSER = $(INTEROP)/browser
+
+# The programs for the tests of the chart. CI needs only Helm.
+DEPLOY = test/deploy
+HELM_ENV = $(call prefix,helm,$(DEPLOY)/helm.txt)
+KUBERNETES_ENV = $(call prefix,kubernetes,$(DEPLOY)/kubernetes.txt)
 
 # The Python package is built and tested with the oldest Python that it supports. VENV has it installed.
-PACKAGE_ENV = $(CACHE)/python-$(firstword $(shell cksum client/python/packages.txt))
+PACKAGE_LISTS = client/python/packages.txt $(PYTHON_LINTERS)
+PACKAGE_ENV = $(call prefix,python,$(PACKAGE_LISTS))
 VENV = $(CURDIR)/bin/venv
-NEWEST_PYTHON_ENV = $(CACHE)/newest-python-$(firstword $(shell cksum client/python/installtests/packages.txt))
+NEWEST_PYTHON_ENV = $(call prefix,newest-python,client/python/installtests/packages.txt)
 
 # The pipeline test has its own Node.js and Python, with the drivers for PostgreSQL.
 PIPELINE = test/pipeline
-PIPELINE_ENV = $(CACHE)/pipeline-$(firstword $(shell cksum $(PIPELINE)/packages.txt))
+PIPELINE_LISTS = $(PIPELINE)/packages.txt $(PYTHON_LINTERS)
+PIPELINE_ENV = $(call prefix,pipeline,$(PIPELINE_LISTS))
 
 # So do the tests of the guide for Python's web frameworks.
 FRAMEWORKS = test/frameworks
-FRAMEWORKS_ENV = $(CACHE)/frameworks-$(firstword $(shell cksum $(FRAMEWORKS)/packages.txt))
+FRAMEWORKS_LISTS = $(FRAMEWORKS)/packages.txt $(PYTHON_LINTERS)
+FRAMEWORKS_ENV = $(call prefix,frameworks,$(FRAMEWORKS_LISTS))
 FRAMEWORKS_VENV = $(CURDIR)/bin/frameworks-venv
 
 STORES_LIST = cmd/sealmq/toolstest/testdata/stores.txt
-STORES_ENV = $(CACHE)/stores-$(firstword $(shell cksum $(STORES_LIST)))
+STORES_ENV = $(call prefix,stores,$(STORES_LIST))
 
-DOCS_ENV = $(CACHE)/docs-$(firstword $(shell cksum tools/docs/packages.txt))
+DOCS_ENV = $(call prefix,docs,tools/docs/packages.txt)
+LINT_ENV = $(call prefix,lint,tools/lint/packages.txt)
 
-# $(call conda,DIR,FILE) installs the packages that FILE lists from conda-forge into DIR, once.
+# $(call conda,DIR,FILES) installs the packages that FILES list from conda-forge into DIR, once.
 conda = test -e '$1/installed' || { \
   command -v micromamba >/dev/null || { echo "$2 is installed with micromamba, which is not" \
     "on the PATH. It is a single program: see https://mamba.readthedocs.io, under Micromamba Installation" >&2; exit 1; }; \
   echo "installing $2 into $1" && rm -rf '$1' && \
-  micromamba create --yes --quiet --no-pyc --override-channels --channel conda-forge --prefix '$1' --file $2 && \
+  micromamba create --yes --quiet --no-pyc --override-channels --channel conda-forge --prefix '$1' $(addprefix --file ,$2) && \
   touch '$1/installed'; }
 
-EVERYDAY = demo build test check test-full test-race test-js sim generate ci
+EVERYDAY = demo build test check lint test-full test-race test-js sim generate ci
 
 help: ## list the targets
 	@awk -F':.*## ' -v everyday='$(EVERYDAY)' ' \
@@ -109,8 +119,10 @@ help: ## list the targets
 build: ## build the static binaries into bin/
 	$(GO) build -buildvcs=true -o bin/ ./cmd/sealmq ./cmd/sealmq-web
 
-packages: python-tools ## deb, rpm, archives, wheels, the npm tarball, SBOMs and checksums into dist/; KEY= an SSH key that signs them, SYSTEMS= for fewer
-	cd tools/release && GOTOOLCHAIN=$(shell sed -n 's/^toolchain //p' go.mod) $(GO) run . -python '$(PACKAGE_ENV)/bin/python' -npm '$(shell command -v npm)' -key '$(abspath $(or $(wildcard $(KEY)),$(KEY)))' $(SYSTEMS)
+NPM = $(shell command -v npm)
+packages: python-tools $(if $(NPM),docs) ## deb, rpm, archives, wheels, the npm tarball, the manual's site, SBOMs and checksums into dist/; KEY= an SSH key that signs them, SYSTEMS= for fewer
+	cd tools/release && $(RELEASE_GO) run . -python '$(PACKAGE_ENV)/bin/python' -npm '$(NPM)' \
+	  -site '$(if $(NPM),$(CURDIR)/bin/site)' -key '$(abspath $(or $(wildcard $(KEY)),$(KEY)))' $(SYSTEMS)
 
 test-packages: python-tools ## install what make packages has built, and pass messages with it; needs root, dpkg, rpm, systemd and Node.js 24
 	cd tools/release && PATH='$(PACKAGE_ENV)/bin':"$$PATH" $(GOTEST) -count=1 -vet=off -timeout $(TIMEOUT_MINUTES)m -run '^TestDist' -dist
@@ -119,12 +131,13 @@ release-check: ## all that a release must pass beyond CI, for hours; needs root 
 	@.ci/release $(PARTS)
 
 # govulncheck would pass with an empty directory as its database, and so would npm audit in its offline mode.
-vulns: build ## known vulnerabilities in both programs and the npm package; asks npm's registry, and Go's database or VULNDB=file:///DIR
+vulns: ## known vulnerabilities in both programs, built with the Go of the packages, and in the npm package; asks npm's registry, and Go's database or VULNDB=file:///DIR
 	@case '$(VULNDB)' in file://*) test -s '$(VULNDB:file://%=%)/index/modules.json' || \
 	  { echo "$(VULNDB) is not a copy of Go's vulnerability database: it lacks index/modules.json" >&2; exit 1; };; esac
+	$(RELEASE_GO) build -o bin/vulns/ ./cmd/sealmq ./cmd/sealmq-web
 	@failed=; \
 	for program in sealmq sealmq-web; do echo "== $$program"; \
-	  $(GO) run $(GOVULNCHECK) $(if $(VULNDB),-db $(VULNDB)) -mode binary bin/$$program || failed="$$failed $$program"; \
+	  $(RELEASE_GO) run $(GOVULNCHECK) $(if $(VULNDB),-db $(VULNDB)) -mode binary bin/vulns/$$program || failed="$$failed $$program"; \
 	done; \
 	echo "== the npm package"; \
 	(cd client/typescript && npm audit --package-lock-only --omit=dev --audit-level=info --offline=false) || failed="$$failed npm"; \
@@ -161,23 +174,20 @@ test-outbox: test-pipeline ## the outbox, and a pipeline in three languages thro
 	$(TEST) -count=1 ./outbox/... ./cmd/sealmq/outboxtest
 
 test-pipeline: export PATH := $(PIPELINE_ENV)/bin:$(PATH)
-test-pipeline: build pipeline-tools client/typescript/node_modules/.package-lock.json $(PIPELINE)/node/node_modules/.package-lock.json ## the pipeline of make test-outbox, and its linters; SEED= and ROUNDS= for other and more faults
+test-pipeline: build pipeline-tools client/typescript/node_modules/.package-lock.json $(PIPELINE)/node/node_modules/.package-lock.json ## the pipeline of make test-outbox; SEED= and ROUNDS= for other and more faults
 	cd client/typescript && npx tsc
-	cd $(PIPELINE)/node && npx biome ci --error-on-warnings && npx tsc
-	cd $(PIPELINE)/python && ruff check --no-cache && ruff format --no-cache --diff
-	cd $(PIPELINE)/python && MYPYPATH='$(CURDIR)/client/python' mypy --cache-dir '$(PIPELINE_ENV)/mypy' --strict --follow-imports silent .
 	$(GO) build -o bin/test/ ./$(PIPELINE)/goservice
 	$(TEST) -count=1 -v ./$(PIPELINE) -sealmq '$(CURDIR)/bin/sealmq' -goservice '$(CURDIR)/bin/test/goservice' \
 	  -tools '$(PIPELINE_ENV)' $(if $(SEED),-seed $(SEED)) $(if $(ROUNDS),-rounds $(ROUNDS))
 
 pipeline-tools:
-	@$(call conda,$(PIPELINE_ENV),$(PIPELINE)/packages.txt)
+	@$(call conda,$(PIPELINE_ENV),$(PIPELINE_LISTS))
 
 test-js: client/typescript/node_modules/.package-lock.json ## the Node.js client and its package; needs Node.js 20.19 or later
 	cd client/typescript && npm test && npm run test:package
 
 python-tools:
-	@$(call conda,$(PACKAGE_ENV),client/python/packages.txt)
+	@$(call conda,$(PACKAGE_ENV),$(PACKAGE_LISTS))
 
 # $(call venv,ENV,DIR) makes a virtual environment in DIR, with the packages of ENV and a wheel of this tree.
 venv = '$1/bin/python' -m venv --clear --system-site-packages --without-pip '$2' && \
@@ -186,9 +196,7 @@ venv = '$1/bin/python' -m venv --clear --system-site-packages --without-pip '$2'
 python-package: build python-tools
 	$(call venv,$(PACKAGE_ENV),$(VENV))
 
-test-python: python-package ## the Python package as an installed wheel, and its linters; needs micromamba; RUN= for some tests
-	cd client/python && '$(PACKAGE_ENV)/bin/ruff' check --no-cache && '$(PACKAGE_ENV)/bin/ruff' format --no-cache --diff
-	cd client/python && '$(PACKAGE_ENV)/bin/mypy' --cache-dir '$(PACKAGE_ENV)/mypy'
+test-python: python-package ## the Python package as an installed wheel; needs micromamba; RUN= for some tests
 	cd client/python && '$(VENV)/bin/python' -I -m pytest -q -p no:cacheprovider \
 	  -o faulthandler_timeout=600 -o faulthandler_exit_on_timeout=true $(if $(RUN),-k '$(RUN)')
 
@@ -202,9 +210,8 @@ test-pip: build python-tools ## pip install from the wheel and from Git, with th
 	  -p no:cacheprovider -o faulthandler_timeout=900 -o faulthandler_exit_on_timeout=true installtests $(if $(RUN),-k '$(RUN)')
 
 test-frameworks: build ## the code of the guide for Django, Flask and FastAPI; needs PostgreSQL and micromamba; RUN= for one, such as Flask
-	@$(call conda,$(FRAMEWORKS_ENV),$(FRAMEWORKS)/packages.txt)
+	@$(call conda,$(FRAMEWORKS_ENV),$(FRAMEWORKS_LISTS))
 	$(call venv,$(FRAMEWORKS_ENV),$(FRAMEWORKS_VENV))
-	cd $(FRAMEWORKS) && '$(FRAMEWORKS_ENV)/bin/ruff' check --no-cache && '$(FRAMEWORKS_ENV)/bin/ruff' format --no-cache --diff
 	$(TEST) -count=1 -v -run 'TestGuide/$(RUN)' ./$(FRAMEWORKS) -python '$(FRAMEWORKS_VENV)/bin/python'
 
 bench-python: python-package client/typescript/node_modules/.package-lock.json ## the Python package beside boto3 and the Node.js client, in about ten minutes; AGAINST= a Python with another version
@@ -229,11 +236,6 @@ lies-planted: build ## put known bugs back into the Go client, one at a time; th
 
 interop: ## the sidecar with Amazon's SDKs, Celery, sqs-consumer and curl; needs Node.js, curl, micromamba, aws and Java
 	@$(MAKE) --no-print-directory -j3 build $(INTEROP)/node/node_modules/.package-lock.json interop-python
-	cd $(INTEROP)/node && node_modules/.bin/biome ci --error-on-warnings
-	cd client/typescript && '$(CURDIR)/$(INTEROP)/node/node_modules/.bin/biome' ci --error-on-warnings
-	'$(PYTHON_ENV)/bin/ruff' check --no-cache --config $(INTEROP)/python/ruff.toml $(PYTHON_SOURCE)
-	'$(PYTHON_ENV)/bin/ruff' format --no-cache --config $(INTEROP)/python/ruff.toml --diff $(PYTHON_SOURCE)
-	'$(PYTHON_ENV)/bin/mypy' --cache-dir '$(PYTHON_ENV)/mypy' --config-file $(INTEROP)/python/mypy.ini $(PYTHON_SOURCE)
 	cd $(INTEROP) && $(WORKSPACE) $(GO) test -count=1 -vet=off -parallel 16 -timeout $(TIMEOUT_MINUTES)m -v $(if $(RUN),-run '$(RUN)') \
 	  -sealmq '$(CURDIR)/bin/sealmq' -python '$(PYTHON_ENV)'
 	$(if $(RUN),,@$(MAKE) --no-print-directory browser)
@@ -245,13 +247,11 @@ test-java: build ## the Java tutorial, and the sidecar with Spring, the SDK for 
 
 browser: ## the tests of the pages in make interop; needs Node.js, Chromium and nginx; SCREENSHOTS= a directory for pictures
 	@$(MAKE) --no-print-directory -j3 build $(INTEROP)/node/node_modules/.package-lock.json $(BROWSER)/node_modules/.package-lock.json
-	cd $(BROWSER) && ../node/node_modules/.bin/biome ci --error-on-warnings . $$(find ../../../web -name '*.js')
-	$(BROWSER)/node_modules/.bin/tsc -p $(BROWSER)
 	cd $(BROWSER) && SEALMQ='$(CURDIR)/bin/sealmq' SEALMQ_WEB='$(CURDIR)/bin/sealmq-web' \
 	  node --test --test-timeout=1200000 --test-reporter=spec
 
 interop-python:
-	@$(call conda,$(PYTHON_ENV),$(INTEROP)/python/packages.txt)
+	@$(call conda,$(PYTHON_ENV),$(INTEROP_LISTS))
 
 docs: tools/docs/node_modules/.package-lock.json ## the manual as a static site in bin/site; needs micromamba and npm
 	@$(call conda,$(DOCS_ENV),tools/docs/packages.txt)
@@ -272,24 +272,64 @@ ifneq ($(RUN),Systemd)
 	  -run '^TestDeploy$$/$(RUN)' -cache '$(CACHE)' -released '$(abspath $(RELEASED))'
 endif
 
-check: lint test-repo ## formatting, vet, staticcheck, borders, links, the released API, FIPS mode, other systems
+check: lint-go test-repo ## what needs only Go: formatting, vet, staticcheck, borders, links, the released API, FIPS mode, other systems
 
-lint: ## the part of make check with formatting, vet and staticcheck, for all modules
+lint: ## all linters; needs Node.js and micromamba; lint-go, lint-python, lint-js and lint-shell run those of one language
+	@$(MAKE) --no-print-directory --keep-going lint-shell lint-python lint-js lint-go
+
+# $(call sources,PATTERNS) lists the files that Git does not ignore, so that the linters also see new ones.
+sources = $(or $(wildcard $(shell git ls-files --cached --others --exclude-standard -- $1)),\
+  $(error Git lists no file for $1: the linters need a clone of the repository))
+
+# CI installs these before its parts start, because the linters share them with the tests.
+lint-tools: python-tools interop-python pipeline-tools lint-js-tools
+
+lint-js-tools:
+	@$(MAKE) --no-print-directory --silent \
+	  $(addsuffix node_modules/.package-lock.json,tools/lint/ $(dir $(call sources,'*/tsconfig.json')))
+
+lint-shell:
+	@$(call conda,$(LINT_ENV),tools/lint/packages.txt)
+	'$(LINT_ENV)/bin/shellcheck' $(call sources,.ci '*.sh')
+	'$(LINT_ENV)/bin/actionlint' -shellcheck '$(LINT_ENV)/bin/shellcheck'
+
+PYTHON_PROGRAMS = $(foreach f,$(call sources,'*.py'),$(if $(filter test_% conftest.py,$(notdir $f)),,$f))
+# $(call mypy,ENV,FILES) checks files with the libraries of ENV. It takes one directory at a time, because programs in
+# different directories may have the same name.
+mypy = $(foreach d,$(sort $(dir $2)),'$1/bin/mypy' --cache-dir '$1/mypy' --config-file tools/lint/mypy.ini \
+  $(filter $(wildcard $d*.py),$2) &&) true
+
+# The projects in FRAMEWORKS are complete only with the code of the guide, so mypy leaves them out.
+lint-python: python-tools interop-python pipeline-tools
+	@'$(PACKAGE_ENV)/bin/ruff' check --no-cache $(call sources,'*.py')
+	@'$(PACKAGE_ENV)/bin/ruff' format --no-cache --diff $(call sources,'*.py')
+	cd client/python && '$(PACKAGE_ENV)/bin/mypy' --cache-dir '$(PACKAGE_ENV)/mypy'
+	@$(call mypy,$(PIPELINE_ENV),$(filter $(PIPELINE)/%,$(PYTHON_PROGRAMS)))
+	@$(call mypy,$(PYTHON_ENV),$(filter-out client/python/% $(PIPELINE)/% $(FRAMEWORKS)/%,$(PYTHON_PROGRAMS)))
+
+# The client is compiled first, because other projects import its declarations.
+lint-js: lint-js-tools
+	tools/lint/node_modules/.bin/biome ci --error-on-warnings
+	for project in client/typescript $(filter-out client/typescript/tsconfig.json,$(call sources,'*/tsconfig.json')); do \
+	  client/typescript/node_modules/.bin/tsc -p $$project || exit; done
+
+lint-go:
 	@test -z "$$(gofmt -l .)" || { gofmt -l .; echo "gofmt would change the files above"; exit 1; }
 	$(GO) build -C tools/lint -buildvcs=false -o '$(CURDIR)/bin/lint'
 	$(WORKSPACE) bin/lint work
 	cd tools/release && ../../bin/lint .
 	cd tools/lint && ../../bin/lint .
 
-test-repo: ## the rest of make check
+test-repo:
 	$(GO) test -count=1 -vet=off ./test/repo -systems '$(filter-out linux/amd64,$(SYSTEMS))'
 	GODEBUG=fips140=only $(GO) test -vet=off ./envelope ./internal/atrest
 	for module in bench/peers $(DEPLOY) $(INTEROP); do $(GO) list -C $$module -deps -test . >/dev/null || exit; done
 	$(WORKSPACE) $(GO) test -vet=off -short ./bench/peers
 	$(GO) test -C tools/lint -vet=off .
 
-promises: python-tools client/typescript/node_modules/.package-lock.json ## for a release: add what is new to the lists of what programs can rely on
-	SEALMQ_RELEASE=1 $(GO) test -count=1 -vet=off -run '^TestReleasedAPI' ./test/repo ./cmd/sealmq ./manage/access ./sidecar/... ./web
+promises: python-tools client/typescript/node_modules/.package-lock.json ## for a release: add what is new to the lists of what programs can rely on; needs PostgreSQL
+	CI=true SEALMQ_RELEASE=1 $(GO) test -count=1 -vet=off -run '^TestReleasedAPI' \
+	  $(sort $(dir $(shell git grep -l --untracked '^func TestReleasedAPI' -- '*_test.go' | sed 's|^|./|')))
 	cd client/typescript && npx tsc && SEALMQ_RELEASE=1 node --test test/released.test.js
 	cd client/python && SEALMQ_RELEASE=1 '$(PACKAGE_ENV)/bin/python' -B -m pytest -q -p no:cacheprovider --noconftest tests/test_released.py
 
@@ -390,5 +430,5 @@ fuzz: ## every fuzz target for ten seconds on one CPU; FUZZTIME= for another tim
 	  xargs -n 2 -P "$$(getconf _NPROCESSORS_ONLN)" sh -c \
 	  '$(GO) test -vet=off -run "^$$" -fuzz "^$$1$$" -fuzztime $(FUZZTIME) -parallel 1 "$$0" || { echo "$$1 has failed" >&2; exit 1; }'
 
-.PHONY: help ci release-check lint test-repo build packages test-packages vulns demo test test-race test-full test-tools test-outbox test-pipeline pipeline-tools test-js python-tools python-package test-python test-guides test-pip test-frameworks bench-python conformance lies lies-planted interop interop-python test-java docs chart test-deploy browser check promises claims bench bench-peers bench-topics bench-readme generate prove prove-sample sim sim-years sim-exact sim-planted stores soak fuzz
+.PHONY: help ci release-check lint lint-tools lint-js-tools lint-shell lint-python lint-js lint-go rekeys test-repo build packages test-packages vulns demo test test-race test-full test-tools test-outbox test-pipeline pipeline-tools test-js python-tools python-package test-python test-guides test-pip test-frameworks bench-python conformance lies lies-planted interop interop-python test-java docs chart test-deploy browser check promises claims bench bench-peers bench-topics bench-readme generate prove prove-sample sim sim-years sim-exact sim-planted stores soak fuzz
 .DEFAULT_GOAL := help

@@ -1,4 +1,5 @@
 #!/bin/sh
+# shellcheck disable=SC2086 # Each unit is a word.
 # Stops the node, the other services and the timers, unless this is an upgrade. Keys, data and the users are never removed.
 set -e
 units="sealmq.service sealmq-sidecar.service sealmq-outbox.service sealmq-web.service
