@@ -1,6 +1,7 @@
 package main
 
 import (
+	"archive/zip"
 	"flag"
 	"io/fs"
 	"os"
@@ -32,6 +33,17 @@ func TestDistChecksumsCoverEveryFile(t *testing.T) {
 	shell(t, filepath.Dir(findBuilt(t, sumsFile)), `
 		sha256sum --check --strict SHA256SUMS
 		for file in sealmq*; do grep -qF "  $file" SHA256SUMS; done`)
+}
+
+func TestDistHasTheSite(t *testing.T) {
+	archive, err := zip.OpenReader(findBuilt(t, "sealmq-manual_*.zip"))
+	must(t, err)
+	defer archive.Close()
+	for _, pattern := range []string{"index.html", "operating/install.html", "search/search_index.*"} {
+		if found, _ := fs.Glob(archive, "sealmq/manual/"+pattern); len(found) == 0 {
+			t.Errorf("the site lacks %s", pattern)
+		}
+	}
 }
 
 // The deb is installed, upgraded and purged in a root directory of its own.

@@ -1,6 +1,6 @@
-// Command release implements "make packages". It writes archives, deb and rpm packages, wheels, an npm tarball, SBOMs
-// and signed checksums into dist/. It runs in its own directory, a separate module that keeps its dependencies out of
-// SealMQ.
+// Command release implements "make packages". It writes archives, deb and rpm packages, wheels, an npm tarball, the
+// manual's site, SBOMs and signed checksums into dist/. It runs in its own directory, a separate module that keeps its
+// dependencies out of SealMQ.
 //
 // Builds must be reproducible: the output must not depend on the time, the paths, the user or the host.
 package main
@@ -40,8 +40,9 @@ func main() {
 	out := flag.String("out", "", "`DIR` to add the files to, instead of replacing dist/")
 	python := flag.String("python", "", "the `PROGRAM` of a Python with hatchling; without it, no wheels are built")
 	npm := flag.String("npm", "", "the `PROGRAM` npm; without it, no npm tarball is built")
+	site := flag.String("site", "", "the `DIR` that make docs has built; without it, the site is not packed")
 	flag.Parse()
-	r := &release{common: files{}, python: *python, npm: *npm}
+	r := &release{common: files{}, python: *python, npm: *npm, site: *site}
 	if err := r.run(*out, *key, flag.Args()); err != nil {
 		log.Fatal("make packages: ", err)
 	}
@@ -55,6 +56,7 @@ type release struct {
 	common  files
 	python  string // empty if no wheels are built
 	npm     string // empty if no npm tarball is built
+	site    string // empty if the site is not packed
 }
 
 func (r *release) run(out, key string, systems []string) (err error) {
@@ -81,6 +83,11 @@ func (r *release) run(out, key string, systems []string) (err error) {
 	if r.npm == "" {
 		log.Print("npm is not installed, so the Node.js client is NOT packed")
 	} else if err := r.packNodeClient(made); err != nil {
+		return err
+	}
+	if r.site == "" {
+		log.Print("the manual's site is NOT packed; building it needs npm")
+	} else if err := r.packSite(made); err != nil {
 		return err
 	}
 	made[sumsFile] = made.sums()
@@ -286,6 +293,26 @@ func (r *release) packNodeClient(made files) error {
 	}
 	tarballs, _ := fs.Glob(os.DirFS(stage), "*.tgz")
 	return made.read(stage, tarballs...)
+}
+
+// packSite adds the manual's site to made. It leaves out the sitemap, which has the day of the build.
+func (r *release) packSite(made files) error {
+	site, built := files{}, os.DirFS(r.site)
+	err := fs.WalkDir(built, ".", func(name string, entry fs.DirEntry, err error) error {
+		if err != nil || entry.IsDir() || strings.HasPrefix(name, "sitemap.xml") {
+			return err
+		}
+		site["manual/"+name], err = fs.ReadFile(built, name)
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("reading the site in %s: %w", r.site, err)
+	}
+	if len(site["manual/index.html"]) == 0 {
+		return fmt.Errorf("%s has no index.html: run make docs", r.site)
+	}
+	made["sealmq-manual_"+r.version+".zip"], err = site.zip(r.date)
+	return err
 }
 
 // packLinux adds a deb and an rpm with the files of an archive to made.

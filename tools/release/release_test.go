@@ -67,6 +67,21 @@ func TestArchivesRepeat(t *testing.T) {
 	}
 }
 
+func TestSiteIsPackedWithoutTheDayOfItsBuild(t *testing.T) {
+	r, made := &release{site: t.TempDir(), version: "1.0.0", date: date}, files{}
+	if r.packSite(made) == nil {
+		t.Error("an empty site is packed")
+	}
+	page := []byte("page")
+	must(t, files{"index.html": page, "a/b.html": page, "sitemap.xml.gz": page}.write(r.site, time.Now()))
+	must(t, r.packSite(made))
+	want, err := files{"manual/index.html": page, "manual/a/b.html": page}.zip(date)
+	must(t, err)
+	if !bytes.Equal(made["sealmq-manual_1.0.0.zip"], want) {
+		t.Errorf("%q does not have exactly the pages", made.names())
+	}
+}
+
 func TestPackageVersionsSort(t *testing.T) {
 	needs(t, "dpkg")
 	rising := []string{
