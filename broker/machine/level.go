@@ -14,7 +14,8 @@ const Level = 7
 
 // The feature level that introduces each feature. Features that are not listed belong to level 1.
 //
-// Levels 2 to 6 are released and frozen, so the behaviour of their commands never changes.
+// Levels 2 to 7 are released and frozen, so the behaviour of their commands never changes. The first change that needs
+// another level raises [Level].
 const (
 	LevelChecksums = 2 // replicas compare their rows
 

@@ -31,6 +31,9 @@ for name in OrderRandom RetentionAgainstItsModel PiecesAtRandom EveryMessageIsTo
   LeaseGetsOneGraceForEachExtension LostLeaseCountsEveryAttempt OnlyItsLeaseTakesAReservedMessage \
   ReservationKeepsAStrictOrder OneFailureHoldsAKeyForABoundedTime OnlyUnseenDeadLettersAfterAGapAreSkipped \
   KeyThatWasStuckBeforeTheUpgradeResumes TicksSkipALongKeyInSteps ImportSkipsDeadLettersAgain \
-  OneIsolatingReceiverHoldsSuspects ProlongChangesOnlyWaitingMessages; do
+  OneIsolatingReceiverHoldsSuspects ProlongChangesOnlyWaitingMessages \
+  ComparisonAfterARecoveryNeedsItsLevel MaxLeased DeliveryRate OnlyNewLeasesUseTheRate TimeThatIsSetBackLeavesNoDebt \
+  CrashBesideARetryLaneSparesNoMessage CrashDoesNotLengthenAHold RetryNowEndsOnlyTheDelaysOfReceivers \
+  RetryNowFreesAKey; do
   RECORD_AS=$name ./recorder -test.short -test.run "^Test($name|Capture)\$"
 done

@@ -43,7 +43,7 @@ func TestRecord(t *testing.T) {
 	for seed := range uint64(4) {
 		r := &recorder{generator: newGenerator(seed), t: t, mail: newMail(t), steady: true}
 		r.record(fmt.Sprintf("mail-ordered-%d", seed), 800, seed == 0, r.mail.Apply,
-			func() storage.Reader { return written(t, r.mail) }, r.outageCommands)
+			func() storage.Reader { return written(t, r.mail) }, r.limitedCommands)
 	}
 	r := &recorder{generator: newGenerator(0), t: t, mail: newMail(t), steady: true}
 	r.record("mail-spilled", 200, false, r.mail.Apply, func() storage.Reader { return written(t, r.mail) },
@@ -326,6 +326,9 @@ func (r *recorder) level4ControlCommand(c *Control) command {
 }
 
 func (r *recorder) controlCommand(c *Control) command {
+	if r.IntN(4) == 0 {
+		return r.level7ControlCommand(c)
+	}
 	if r.IntN(4) == 0 {
 		return r.level6ControlCommand(c)
 	}
