@@ -39,7 +39,7 @@ func Span(seconds int64) string {
 	return fmt.Sprintf("%d days", seconds/(24*3600))
 }
 
-// Version formats the version that a node reports. The releases up to 0.5.0 report their commit, which Version
+// Version formats the version that a node reports. The releases up to 0.6.0 report their commit, which Version
 // translates to the release number.
 func Version(reported string) string {
 	switch reported {
@@ -53,6 +53,8 @@ func Version(reported string) string {
 		return "v0.4.0"
 	case "v0.5.0-dev.20270103021851-cd9466f33470":
 		return "v0.5.0"
+	case "v0.6.0-dev.20270104143222-30cb4848325b":
+		return "v0.6.0"
 	}
 	return reported
 }

@@ -1,1 +1,1 @@
-__version__ = "0.6.0.dev0"
+__version__ = "0.7.0.dev0"

@@ -32,7 +32,7 @@ func TestUpgradeIsFinishedOnlyOnOneVersion(t *testing.T) {
 	}
 }
 
-// Nodes of the releases up to 0.5.0 name their commit, and are shown with the number of their release.
+// Nodes of the releases up to 0.6.0 name their commit, and are shown with the number of their release.
 func TestReleasesAreShownByNumber(t *testing.T) {
 	for says, want := range map[string]string{
 		"v0.0.0-20261220221524-5ac0023f1717":       "v0.1.0",
@@ -41,6 +41,7 @@ func TestReleasesAreShownByNumber(t *testing.T) {
 		"v0.3.0-dev.20261231074435-4fd92e214bb5":   "v0.3.0",
 		"v0.4.0-dev.20270101200112-ef7d85e69295":   "v0.4.0",
 		"v0.5.0-dev.20270103021851-cd9466f33470":   "v0.5.0",
+		"v0.6.0-dev.20270104143222-30cb4848325b":   "v0.6.0",
 		"v0.3.0-dev":                               "v0.3.0-dev",
 	} {
 		s := &client.Status{Nodes: []client.NodeStatus{{Node: "n1", State: "ok", Version: says}}}
