@@ -28,6 +28,12 @@ var releasedLinks = []string{
 	"docs/operating/backups.md#the-recovery-kit", "docs/operating/install.md", "docs/operating/organisation.md",
 	"docs/operating/security-audit.md", "docs/operating/sidecar.md", "docs/operating/web-deploy.md",
 	"docs/reference/compatibility.md", "docs/reference/limits.md",
+	"docs/operating/access-control.md#a-lost-identity", "docs/operating/access-control.md#a-stolen-credentials-file",
+	"docs/operating/access-control.md#revoke-access", "docs/operating/ca-machine.md", "docs/operating/console.md",
+	"docs/operating/disaster-recovery.md#a-lost-group", "docs/operating/hsm.md", "docs/operating/kubernetes.md",
+	"docs/reference/addresses.md", "docs/reference/backups.md#requests-and-memory", "docs/reference/errors.md",
+	"docs/reference/exports.md#move-an-identity", "docs/reference/hosts.md#the-first-start", "docs/reference/outbox.md",
+	"docs/reference/restore.md", "docs/reference/root-keys.md#credentials", "docs/reference/tracing.md",
 }
 
 // TestLinks checks every link in a Markdown file of this repository that leads to another file or to a heading. It does
