@@ -4,7 +4,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 
@@ -40,28 +39,5 @@ func TestReleasedAPI(t *testing.T) {
 		page = b.want(200, "GET", "/metrics", "")
 		return strings.Contains(page, `_count{api="sqs"`) && strings.Contains(page, `_count{api="http"`)
 	})
-	released.Check(t, "testdata/released.txt", listMetrics(page))
-}
-
-var (
-	typeLine   = regexp.MustCompile(`(?m)^# TYPE (sealmq_\w+) (\w+)$`)
-	sampleLine = regexp.MustCompile(`(?m)^(sealmq_\w+)\{(.*)\} `)
-	labelPair  = regexp.MustCompile(`(\w+)="([^"]*)"`)
-)
-
-func listMetrics(page string) (lines []string) {
-	for _, m := range typeLine.FindAllStringSubmatch(page, -1) {
-		lines = append(lines, "metric "+m[1]+" is a "+m[2])
-	}
-	for _, m := range sampleLine.FindAllStringSubmatch(page, -1) {
-		for _, label := range labelPair.FindAllStringSubmatch(m[2], -1) {
-			line := "metric " + m[1] + ", label " + label[1]
-			switch label[1] {
-			case "api", "event", "result": // The values of the other labels depend on the requests and the flags.
-				line += "=" + label[2]
-			}
-			lines = append(lines, line)
-		}
-	}
-	return lines
+	released.Check(t, "testdata/released.txt", released.Metrics(page, "api", "event", "result"))
 }

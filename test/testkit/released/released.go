@@ -7,6 +7,7 @@ package released
 import (
 	"os"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -79,4 +80,28 @@ func JSONFields(path string, t reflect.Type) (lines []string) {
 		return lines
 	}
 	return []string{path + " number"}
+}
+
+var (
+	typeLine   = regexp.MustCompile(`(?m)^# TYPE (sealmq_\w+) (\w+)$`)
+	sampleLine = regexp.MustCompile(`(?m)^(sealmq_\w+)\{(.*)\} `)
+	labelPair  = regexp.MustCompile(`(\w+)="([^"]*)"`)
+)
+
+// Metrics returns a line for the type and for each label of SealMQ's metrics on a page for Prometheus. It includes the
+// values of fixedLabels. Those of other labels depend on what the program was asked to do.
+func Metrics(page string, fixedLabels ...string) (lines []string) {
+	for _, m := range typeLine.FindAllStringSubmatch(page, -1) {
+		lines = append(lines, "metric "+m[1]+" is a "+m[2])
+	}
+	for _, m := range sampleLine.FindAllStringSubmatch(page, -1) {
+		for _, label := range labelPair.FindAllStringSubmatch(m[2], -1) {
+			line := "metric " + m[1] + ", label " + label[1]
+			if slices.Contains(fixedLabels, label[1]) {
+				line += "=" + label[2]
+			}
+			lines = append(lines, line)
+		}
+	}
+	return lines
 }
