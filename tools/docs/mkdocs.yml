@@ -9,11 +9,14 @@ validation:
   anchors: warn
   omitted_files: ignore
 hooks: [hooks.py]
+plugins: [search, offline]
 theme:
   name: material
   font: false
   features: [content.code.copy, navigation.footer, navigation.tabs, search.highlight]
-# The theme would otherwise fetch Mermaid from a CDN.
+# The theme would otherwise fetch these from a CDN. The shim runs the search if the site is opened from a file.
+extra:
+  polyfills: [assets/iframe-worker.js]
 extra_javascript: [assets/mermaid.js]
 markdown_extensions:
   - sane_lists
