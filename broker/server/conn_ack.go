@@ -61,11 +61,10 @@ func (c *conn) handleNack(request uint32, payload []byte) error {
 		command.Reason, command.DelayMillis = machine.NackRetry, m.DelayMillis
 	case wire.NackReject:
 		command.Reason, command.DelayMillis = machine.NackReject, m.DelayMillis
-		if m.Final() && g.Level() >= machine.LevelFinalNack {
+		if !m.Final() {
+			g.spareReject(mb, &command)
+		} else if g.Level() >= machine.LevelFinalNack {
 			command.Reason = machine.NackFinal
-		} else if !m.Final() && g.spared.hasAny(mb.ID, m.Lease, command.Ranges...) {
-			command.Reason = machine.NackRetry
-			command.DelayMillis = max(m.DelayMillis, uint32(machine.SettingsOf(mb)[machine.SettingBackOff]))
 		}
 	case wire.NackRelease:
 		command.Reason, command.DelayMillis = machine.NackRelease, m.DelayMillis
@@ -81,6 +80,17 @@ func (c *conn) handleNack(request uint32, payload []byte) error {
 		return c.proposeSettlement(request, g, mb, withError.Append, verb)
 	}
 	return c.proposeSettlement(request, g, mb, command.Append, verb)
+}
+
+// spareReject turns the reject of a spared try into a plain retry, and keeps the backoff of its message growing.
+func (g *mailGroup) spareReject(mb *storage.Mailbox, reject *machine.Nack) {
+	if g.spared.hasAny(mb.ID, reject.Lease, reject.Ranges...) {
+		reject.Reason = machine.NackRetry
+	}
+	rejects := g.spared.countReject(mb.ID, reject.Lease, reject.Ranges)
+	if rejects > 0 {
+		reject.DelayMillis = max(reject.DelayMillis, findBackoff(mb, rejects, reject.Lease))
+	}
 }
 
 // errorOfNack returns the parts of a nack that become the last error of its messages. A text is sealed for one message,

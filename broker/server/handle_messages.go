@@ -96,6 +96,7 @@ func requeue(r *request, c change, ranges []machine.SeqRange) (wire.Message, err
 	if err != nil {
 		return nil, err
 	}
+	g.spared.resetRejects(id, ranges)
 	c.command = (&machine.Move{Principal: r.principal, Mailbox: id, To: machine.MoveReady, Ranges: ranges}).Append
 	restoresTTL := g.Level() >= machine.LevelRequeueTTL
 	if restoresTTL {

@@ -59,7 +59,7 @@ func (w worker) screenLease(lease [8]byte, leased []machine.Delivery) []machine.
 	}
 	for _, i := range late {
 		leased[i].LastTry = false
-		w.group.spared.add(w.mailbox, lease, leased[i].Seq)
+		w.group.spared.add(w.mailbox, lease, &leased[i])
 	}
 	return leased
 }

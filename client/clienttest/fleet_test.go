@@ -394,11 +394,11 @@ func TestLateTryOfAFailingWorker(t *testing.T) {
 			return m.Nack(t.Context(), client.Fail(402), client.Cause(errJob))
 		})
 		f.sendJobs(1, 20*time.Second)
-		if n := got.Load(); n < 10 || n > 22 || f.countDead() > 0 {
+		if n := got.Load(); n != 5 || f.countDead() > 0 {
 			t.Errorf("%d deliveries in 20 seconds, and %d dead letters", n, f.countDead())
 		}
 		final.Store(true)
-		time.Sleep(2 * time.Second)
+		time.Sleep(20 * time.Second)
 		for m, err := range f.owner.DeadMessages(t.Context(), client.DeadFilter{Mailbox: f.name}) {
 			if err != nil || m.Failures != 3 {
 				t.Errorf("the dead letter is %+v, %v", m, err)
@@ -407,6 +407,50 @@ func TestLateTryOfAFailingWorker(t *testing.T) {
 		if f.countDead() != 1 {
 			t.Error("NeverAgain has made no dead letter")
 		}
+	})
+}
+
+func TestSparedRetriesBackOff(t *testing.T) {
+	withFleets(t, 3, func(t *testing.T, f fleet) {
+		f.set(client.BackOffSetting(time.Second, 2*time.Minute)...)
+		_, stopBusy := f.startOn(f.connect("busy"), 1, 24*time.Hour, goodJob)
+		f.sendJobs(1, time.Second)
+		runs := make(chan time.Time, 1000)
+		f.start("failing", 1, 0, func(m *client.Message) error {
+			if m.Seq == 1 {
+				return client.NotNow(time.Hour)
+			}
+			runs <- time.Now()
+			if m.Attempt >= 4 && m.Attempt <= 6 {
+				return client.NotNow(time.Second)
+			}
+			return errJob
+		})
+		f.send()
+		wantDelays := func(seconds ...time.Duration) {
+			t.Helper()
+			last := <-runs
+			for i, want := range seconds {
+				next := <-runs
+				if got := next.Sub(last); got < want*time.Second*3/4 || got > want*time.Second+100*time.Millisecond {
+					t.Fatalf("delay %d is %v, want about %d s", i+1, got, want)
+				}
+				last = next
+			}
+		}
+		wantDelays(1, 2, 4, 1, 1, 1, 8, 16, 32, 64, 120, 120)
+
+		// A requeued message begins again with the first delay.
+		time.Sleep(time.Second)
+		stopBusy()
+		time.Sleep(3 * time.Minute)
+		for len(runs) > 0 {
+			<-runs
+		}
+		if n, err := f.owner.Requeue(t.Context(), f.name, 2); n.Messages != 1 || err != nil {
+			t.Fatalf("%+v, %v", n, err)
+		}
+		wantDelays(1, 2)
 	})
 }
 

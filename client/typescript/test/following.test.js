@@ -39,6 +39,7 @@ test('a running sender follows a newer title, also for an owner that Go has pinn
   // Without a listener, the event becomes a warning of the process.
   await cluster.go('--as ann mailbox rm box --yes')
   await bob.ensureMailbox('box')
+  await cluster.go('org withdraw bob box')
   await cluster.go('org title bob box')
   const warned = once(process, 'warning')
   await (await cluster.client('sam', { quiet: false })).send('box', 'fifth')
