@@ -35,7 +35,8 @@ import (
 // Sending (sender.go): a Sender waits for room in its buffer, seals the message in the mailbox's session, and adds it
 // to a batch. The connection's writer asks for the next batch, and its reader hands back the results. After a failure,
 // Pending.classifyFailure decides whether to retry, and Sender.repair reconnects and seals again. Fan-outs and topics
-// (fanout.go) schedule their own attempts by the same rule. An upload (upload.go) sends its pieces through a Sender.
+// (fanout.go) give their copies to Senders, and schedule only lookups and shared bodies themselves, by the same rule.
+// An upload (upload.go) sends its pieces through a Sender.
 //
 // Receiving: messages arrive sealed, in deliveries that share a lease. Receive pulls them (pull_call.go). A
 // subscription gets them on a stream, queues them for its workers, and extends their leases (subscription*.go). A
@@ -66,8 +67,8 @@ import (
 //     message reaches the application if its sender contradicts the pins. No option disables these checks.
 //   - A private key is stored durably before its public key is published.
 //   - Memory is bounded by a sender's buffer, a subscription's credit, and the limits that nodes announce.
-//   - No message has its own goroutine or timer. A connection asks senders for the next batch when its previous write
-//     has returned, and replies arrive in batches.
+//   - No message has its own goroutine or timer, except a running job with a time limit. A connection asks senders for
+//     the next batch when its previous write has returned, and replies arrive in batches.
 //   - The only global state is buffer pools, spentReaders and the registry in internal/rig. Connect consults that
 //     registry to find the clock and faults of a clienttest cluster. It is empty outside tests.
 //

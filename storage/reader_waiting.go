@@ -119,6 +119,7 @@ type Front struct {
 	DueMillis int64 // when the next parked delayed message is due
 	// DueNotAfterMinutes is when that message expires.
 	DueNotAfterMinutes uint32
+	DueIsScheduled     bool  // that message was sent with a delay
 	DiedMillis         int64 // earliest time at which the highest-numbered dead letter can have been dead-lettered
 }
 
@@ -140,6 +141,7 @@ func (r Reader) Front(number uint64, s *MailboxState) (f Front, err error) {
 				span := &a.Page.Spans[0]
 				if in.order == ParkedDelayed && f.DueMillis == 0 {
 					f.DueMillis, f.DueNotAfterMinutes = span.Due, a.Address.NotAfterMinutes
+					f.DueIsScheduled = span.Attempts == 0
 				}
 				left--
 				if f.addParked(a) || left == 0 {

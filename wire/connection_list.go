@@ -81,7 +81,7 @@ type ReceiverState struct {
 	// Spared means that its rejects of late tries do not count as failures, because a healthier worker subscribes.
 	Spared bool
 	// HoldingMillis is how long ago a worker that holds messages has got the last of them. Its jobs are at least that
-	// old.
+	// old. It is 0 for a receiver that is no worker.
 	HoldingMillis uint64
 }
 

@@ -58,7 +58,7 @@ func (l *listedConn) addLeased(lease *storage.PageLease, span *storage.Span, now
 	s := &l.state
 	s.Isolating = s.Isolating || lease.Blame == storage.BlameAlone
 	if at, isWorker := l.leasedMillis[lease.Receiver]; isWorker {
-		s.HoldingMillis = max(s.HoldingMillis, uint64(max(nowMillis-at, 0)))
+		s.HoldingMillis = max(s.HoldingMillis, uint64(max(nowMillis-at, 1)))
 		s.HasSuspect = s.HasSuspect || lease.Blame == storage.BlameNone && span.Crashes >= machine.SuspectCrashes
 	}
 }

@@ -117,6 +117,22 @@ func TestRateIsJudgedByTheExpiryOfTheMessages(t *testing.T) {
 		}, true},
 		"the sender's TTL": {func(f fleet) { f.sendWith(10, client.TTL(time.Hour)) }, true},
 		"a delay":          {func(f fleet) { f.sendWith(10, client.After(time.Hour)) }, true},
+		"a short TTL beside scheduled messages": {func(f fleet) {
+			f.set(client.TTLSetting(7 * oneDay))
+			f.send(client.TTL(5 * time.Minute))
+			f.sendWith(10, client.After(2*oneDay))
+		}, false},
+		"a short TTL beside scheduled messages of one key": {func(f fleet) {
+			f.set(client.TTLSetting(7 * oneDay))
+			f.send(client.TTL(5 * time.Minute))
+			f.sendWith(10, client.After(2*oneDay), client.OrderKey("k"))
+		}, false},
+		"a schedule that the rate can follow": {func(f fleet) {
+			f.set(client.TTLSetting(7 * oneDay))
+			for i := range time.Duration(10) {
+				f.send(client.After((i+1)*time.Hour), client.TTL((i+1)*time.Hour+5*time.Minute))
+			}
+		}, false},
 		"an old dead letter": {func(f fleet) {
 			f.send()
 			sure(0, f.receive(1)[0].Nack(f.t.Context(), client.Final()))
@@ -139,9 +155,9 @@ func TestRateIsJudgedByTheExpiryOfTheMessages(t *testing.T) {
 	}
 }
 
-func (f fleet) sendWith(n int, option client.SendOption) {
+func (f fleet) sendWith(n int, options ...client.SendOption) {
 	for range n {
-		f.send(option)
+		f.send(options...)
 	}
 }
 

@@ -8,6 +8,8 @@ const (
 	Header = "sqs:group"
 	// FIFOSuffix ends the name of a FIFO queue and of its mailbox.
 	FIFOSuffix = ".fifo"
+	// RedriveLabel is the label of a queue whose failing messages move to another queue, and so leave their groups.
+	RedriveLabel = "sqs.RedrivePolicy"
 	// MaxIDBytes is the maximum length of an ID.
 	MaxIDBytes = 128
 )

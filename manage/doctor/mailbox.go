@@ -79,6 +79,8 @@ type Mailbox struct {
 	Keys       client.PublishedKeys
 	Level      int  // the cluster's feature level, or 0 if it is not known
 	Scheduled  bool // some of the delayed messages were sent with a delay
+	// HasNoRedrive means that the mailbox is an SQS FIFO queue, and is known to have no redrive policy.
+	HasNoRedrive bool
 
 	Connections []admin.ConnectionInfo // of its receivers, the one with the most leases first
 
@@ -118,8 +120,7 @@ type explanation struct {
 // were deleted. A cause comes before its consequences.
 func Explain(m *Mailbox) []Finding {
 	e := &explanation{Mailbox: m}
-	e.explainStuckWorkers()
-	e.explainFailingReceivers()
+	e.explainWorkers()
 	e.explainDeliveryLimits()
 	e.explainHandedBack()
 	e.explainHeldKeys()

@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/sealmq/sealmq/wire"
 )
@@ -62,10 +63,23 @@ func (e *explanation) explainBlockers() {
 	}
 	f := e.addCause("order_retry", e.Troubles&wire.TroubleTooOld != 0, "messages wait for the retry of an earlier one",
 		"%s", retried[0])
-	f.advise("check the receiver's log%s", e.adviseOnRetries())
+	f.advise("check the receiver's log%s%s", e.adviseOnRetries(), e.adviseDeadLetter())
 	if len(retried) > 1 {
 		f.Evidence += fmt.Sprintf("; at least %d more key(s) wait likewise", len(retried)-1)
 	}
+}
+
+// adviseDeadLetter returns further sentences of advice for an SQS FIFO queue that retries a bad message for many hours.
+// No command reaches such a message until it is a dead letter, which is safe only if that holds its group.
+func (e *explanation) adviseDeadLetter() string {
+	inAnHour := uint64(max(time.Hour/max(e.Shown.Lease, time.Second), 3))
+	if !e.HasNoRedrive || e.setting(wire.SettingOnDead) != wire.OnDeadHold ||
+		e.setting(wire.SettingFailures) <= 10*inAnHour {
+		return ""
+	}
+	return fmt.Sprintf(". If the message can never succeed, let it become a dead letter, which still holds its group, "+
+		"and which you can requeue or discard: sealmq mailbox set %s lease-expiry=failure failures=%d. After an outage "+
+		"of more than an hour, you must then requeue the first message of each group", e.Name, inAnHour)
 }
 
 // explainGaps reports that the cluster has removed messages from ordering keys.

@@ -12,6 +12,8 @@ import (
 const (
 	// namedFromFailures is the number of failures in a row from which a receiver is named.
 	namedFromFailures = 3
+	// sparedFromFailures replaces it while the rejects of a worker are spared, which begins at that number.
+	sparedFromFailures = 2
 	// stuckMillis is how long a worker holds its messages without getting others before it is named.
 	stuckMillis = 30_000
 
@@ -37,46 +39,84 @@ func (m *Mailbox) sparesWorker() bool {
 	return slices.ContainsFunc(m.Connections, func(c admin.ConnectionInfo) bool { return c.Receiver.Spared })
 }
 
+// explainWorkers names the workers that hold up messages, and those that keep failing. A bad job is spared beside any
+// long one, so the failing worker comes first then.
+func (e *explanation) explainWorkers() {
+	isWaiting := e.explainWaitsToIsolate()
+	if e.sparesWorker() {
+		e.explainFailingReceivers()
+	}
+	if !isWaiting {
+		e.explainStuckWorkers()
+	}
+	if !e.sparesWorker() {
+		e.explainFailingReceivers()
+	}
+}
+
+// selectHolders returns the workers that have got no messages for some time and still hold some, the longest first.
+func (e *explanation) selectHolders(forMillis uint64) []admin.ConnectionInfo {
+	if e.setting(wire.SettingPause)&wire.PauseReceiving != 0 {
+		return nil
+	}
+	return e.selectReceivers(func(s wire.ReceiverState) uint64 { return s.HoldingMillis }, forMillis)
+}
+
+// explainWaitsToIsolate names the workers that start no job because of a suspect, and reports whether there are any.
+func (e *explanation) explainWaitsToIsolate() bool {
+	waiting := slices.DeleteFunc(e.selectHolders(1), func(c admin.ConnectionInfo) bool {
+		return !c.Receiver.HasSuspect || c.Receiver.Isolating
+	})
+	if len(waiting) == 0 {
+		return false
+	}
+	e.addLongJobs("suspect_waits", waiting[0].Receiver.HoldingMillis >= stuckMillis,
+		"a worker waits for its jobs to end, to handle a suspect alone", waiting)
+	return true
+}
+
 // explainStuckWorkers names the workers whose jobs do not end, if that affects other messages. Nodes cannot tell a job
 // that hangs from a long one.
 func (e *explanation) explainStuckWorkers() {
-	stuck := e.selectReceivers(func(s wire.ReceiverState) uint64 { return s.HoldingMillis }, stuckMillis)
-	if len(stuck) == 0 || e.setting(wire.SettingPause)&wire.PauseReceiving != 0 {
-		return
-	}
-	late := e.Troubles&wire.TroubleTooOld != 0
-	waiting := slices.DeleteFunc(slices.Clone(stuck), func(c admin.ConnectionInfo) bool {
-		return !c.Receiver.HasSuspect || c.Receiver.Isolating
-	})
-	var f *Finding
+	stuck, late := e.selectHolders(stuckMillis), e.Troubles&wire.TroubleTooOld != 0
 	switch {
-	case len(waiting) > 0:
-		stuck = waiting
-		f = e.addCause("suspect_waits", true, "a worker waits for its jobs to end, to handle a suspect alone", "")
+	case len(stuck) == 0:
 	case e.sparesWorker():
-		f = e.addCause("receiver_stuck", true, "a worker finishes no job, and seems healthier than a failing one", "")
+		e.addLongJobs("receiver_stuck", late, "a worker finishes no job, and seems healthier than a failing one", stuck)
 	case e.Ready+e.Ordering().Behind > 0 && !e.UsesWholeRate():
-		f = e.addCause("receiver_stuck", late, "a worker's jobs do not end, and other messages wait", "")
-	default:
-		return
+		e.addLongJobs("receiver_stuck", late, "a worker's jobs do not end, and other messages wait", stuck)
 	}
-	f.Evidence = fmt.Sprintf("its jobs have run for at least %s%s", formatSpan(stuck[0].Receiver.HoldingMillis),
-		locateReceivers(stuck))
-	f.advise("if they hang, %s. A restart alone repeats them%s", adviceOnHangs, e.adviseTurns())
+}
+
+// addLongJobs adds a finding about workers whose jobs are long or hang.
+func (e *explanation) addLongJobs(id string, troubles bool, summary string, workers []admin.ConnectionInfo) {
+	e.addCause(id, troubles, summary, "its jobs have run for at least %s%s",
+		formatSpan(workers[0].Receiver.HoldingMillis), locateReceivers(workers)).
+		advise("if they hang, %s. A restart alone repeats them%s", adviceOnHangs, e.adviseTurns())
 }
 
 // explainFailingReceivers names the receivers that keep failing.
 func (e *explanation) explainFailingReceivers() {
-	failing := e.selectReceivers(func(s wire.ReceiverState) uint64 { return s.Failures }, namedFromFailures)
+	from := uint64(namedFromFailures)
+	if e.sparesWorker() {
+		from = sparedFromFailures
+	}
+	failing := e.selectReceivers(func(s wire.ReceiverState) uint64 { return s.Failures }, from)
 	if len(failing) == 0 {
 		return
 	}
 	f := e.addCause("receiver_failing", true, "a receiver keeps failing", "%s failures without an acknowledgement%s",
 		formatCount(failing[0].Receiver.Failures), locateReceivers(failing))
 	f.advise("check its log. If other receivers handle the same messages, repair or stop it%s", e.adviseOnRetries())
-	if e.sparesWorker() {
-		f.Evidence += "; its rejects of late tries do not count while a healthier worker subscribes, so a bad job " +
-			"can be retried until its TTL ends"
+	if !e.sparesWorker() {
+		return
+	}
+	f.Evidence += "; its rejects of late tries do not count while a healthier worker subscribes, so a bad job " +
+		"can be retried until its TTL ends"
+	if seq, _, attempts := e.HandedBack(); seq != 0 {
+		f.Evidence += fmt.Sprintf("; message %d has had %s deliveries", seq, formatCount(attempts))
+		f.Next = fmt.Sprintf("as %s, read the job's last error: sealmq peek %s %d. If the worker is at fault, %s",
+			e.Shown.Owner, e.Name, seq, f.Next)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/sqsgroup"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/doctor"
 	"github.com/sealmq/sealmq/manage/fail"
@@ -130,6 +131,10 @@ func ExplainMailbox(ctx context.Context, c *client.Client, name string) (d api.E
 	if m.Delayed > 0 {
 		first, _, err := Page(c.ScheduledMessages(ctx, client.ScheduledFilter{Mailbox: name}), 1)
 		m.Scheduled = len(first) > 0 && err == nil
+	}
+	if strings.HasSuffix(name, sqsgroup.FIFOSuffix) {
+		labels, err := c.UnverifiedLabels(ctx, name)
+		m.HasNoRedrive = err == nil && labels[sqsgroup.RedriveLabel] == ""
 	}
 	m.Unreadable, _ = c.Unreadable(ctx, name) // only its owner can tell
 	m.LifeUnsigned, _ = c.LifeUnsigned(ctx, name)

@@ -12,6 +12,25 @@ import (
 func WarnOfSettings(e Env, box client.Mailbox) {
 	sayExcessOverLimits(e, box)
 	WarnOfRetention(e, box)
+	WarnOfRetryOrder(e, box)
+}
+
+// WarnOfRetryOrder warns of a delivery limit that a few messages can use up by coming back again and again.
+func WarnOfRetryOrder(e Env, box client.Mailbox) {
+	values := mapSettings(box)
+	if values[wire.SettingMaxLeased]+values[wire.SettingDeliveryRate] > 0 &&
+		values[wire.SettingRetryOrder] != wire.RetryOrderTurns && values[wire.SettingOrder] != wire.OrderStrict {
+		e.Say("retries go first in %s, and can use up its limit. To let other messages pass: "+
+			"sealmq mailbox set %[1]s retry-order=turns", box.Name)
+	}
+}
+
+func mapSettings(box client.Mailbox) map[wire.Setting]uint64 {
+	values := map[wire.Setting]uint64{}
+	for _, s := range box.Settings {
+		values[s.Setting] = s.Value
+	}
+	return values
 }
 
 // sayExcessOverLimits tells the user by how much a mailbox exceeds its limits.
@@ -34,10 +53,7 @@ func sayExcessOverLimits(e Env, box client.Mailbox) {
 
 // WarnOfRetention warns of retention settings that cannot have their full effect.
 func WarnOfRetention(e Env, box client.Mailbox) {
-	values := map[wire.Setting]uint64{}
-	for _, s := range box.Settings {
-		values[s.Setting] = s.Value
-	}
+	values := mapSettings(box)
 	switch keep := values[wire.SettingKeep]; {
 	case keep > values[wire.SettingLife]:
 		e.Say("%s retains messages only until their TTL ends, which is sooner than keep. To change that: "+

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/sqsgroup"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -109,7 +110,7 @@ func (c *call) listSources(mailbox string, p paging) (*listSourcesOutput, error)
 			e := asAPIError(err)
 			return "", e.kind.errorf("cannot read the labels of the mailbox %s: %s", m.Name, e.message)
 		}
-		if !strings.HasPrefix(labels[labelPrefix+attrRedrive], mailbox+redriveSeparator) {
+		if !strings.HasPrefix(labels[sqsgroup.RedriveLabel], mailbox+redriveSeparator) {
 			return "", nil
 		}
 		return c.names.queue(m.Name), nil

@@ -189,7 +189,7 @@ var arrows = map[string][]string{
 	},
 	"manage/nodeconfig":      {"broker", "manage/api", "manage/parse"},
 	"manage/nodes":           {"manage/nodeconfig", "manage/ops", "manage/provision"},
-	"manage/ops":             {"internal/sys/sink", "manage/api", "manage/parse"},
+	"manage/ops":             {"internal/sqsgroup", "internal/sys/sink", "manage/api", "manage/parse"},
 	"manage/organisation":    {"manage/provision"},
 	"manage/parse":           {"manage/fail"},
 	"manage/provision":       {"internal/login", "manage/api", "manage/bundle", "manage/renewal"},

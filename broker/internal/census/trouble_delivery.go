@@ -57,20 +57,26 @@ func IsRateTooLow(rows storage.Reader, mb *storage.Mailbox, nowMillis int64) (bo
 	return outlastsFront(mb, &s, &front, nowMillis), err
 }
 
-// outlastsFront reports whether a mailbox's backlog takes longer at its delivery rate than its first messages have
-// left: the oldest one from now on, or the next delayed one from its due time. They stand for all the others.
+// outlastsFront reports whether messages of a mailbox expire before its delivery rate lets them be delivered.
+//
+// The oldest message stands for all that are due. Delayed messages compete with none of those, and may be spread over
+// days. They count only if they could not all be delivered within the mailbox's TTL, even from the next due time on.
 func outlastsFront(mb *storage.Mailbox, s *storage.MailboxState, front *storage.Front, nowMillis int64) bool {
-	rate, backlog := machine.SettingsOf(mb)[machine.SettingDeliveryRate], s.Ready()+s.Delayed+s.Parked.Behind
-	if rate == 0 || backlog < 2 {
-		return false
-	}
-	takes := schema.DrainTime(backlog-1, rate).Milliseconds()
-	expiresWithin := func(notAfterMinutes uint32, fromMillis int64) bool {
+	settings := machine.SettingsOf(mb)
+	rate := settings[machine.SettingDeliveryRate]
+	outlasts := func(messages uint64, fromMillis, untilMillis int64) bool {
 		// Expiry times are whole minutes, and a message that has expired can stay for a while.
-		return notAfterMinutes != 0 && takes > max(int64(notAfterMinutes)*60_000-fromMillis, 60_000)
+		return rate != 0 && messages > 1 &&
+			schema.DrainTime(messages-1, rate).Milliseconds() > max(untilMillis-fromMillis, 60_000)
 	}
-	return expiresWithin(front.Oldest.NotAfterMinutes, nowMillis) ||
-		expiresWithin(front.DueNotAfterMinutes, max(front.DueMillis, nowMillis))
+	due, later := s.Ready()+s.Parked.Behind, s.Delayed
+	if front.DueIsScheduled {
+		due, later = s.Ready(), s.Delayed+s.Parked.Behind
+	}
+	oldestEnd := int64(front.Oldest.NotAfterMinutes) * 60_000
+	lastEnd := max(int64(front.DueNotAfterMinutes)*60_000, nowMillis+int64(settings[machine.SettingLife]))
+	return oldestEnd != 0 && outlasts(due, nowMillis, oldestEnd) ||
+		outlasts(later, max(front.DueMillis, nowMillis), lastEnd)
 }
 
 // isBoundByRate reports whether a mailbox's delivery rate limits its receivers, and not their own speed.

@@ -115,6 +115,7 @@ func createWithKeys(ctx context.Context, a *cli.App, c *client.Client, names []s
 		case r.Created:
 			sayKeys(a, boxes[i], spec.Settings)
 			ops.WarnOfRetention(a.Env(), boxes[i])
+			ops.WarnOfRetryOrder(a.Env(), boxes[i])
 		case r.Changed:
 			item.Existed = "changed"
 			ops.WarnOfBacklog(ctx, a.Env(), c, r.Name, spec.Settings)
