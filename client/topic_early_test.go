@@ -121,7 +121,8 @@ func TestFalseIDInAListingAddsNoCopy(t *testing.T) {
 
 func TestPublishWhenTheLastSubscriberLeaves(t *testing.T) {
 	wantNotFound := func(n newsroom, when string) {
-		if p, err := n.publish(); !errs.Is(err, CodeNotFound) || errs.As(err).Outcome != Definite || p.Recipients != nil {
+		p, err := n.publish()
+		if !errs.Is(err, CodeNotFound) || errs.As(err).Outcome != Definite || p.Recipients != nil {
 			n.Errorf("%s: %+v, %v", when, p, err)
 		}
 	}

@@ -287,16 +287,20 @@ func TestAdviceOnABadMessageOfAFIFOQueue(t *testing.T) {
 // Such a dead letter would be overtaken, or would never reach the queue that the policy names.
 func TestNoAdviceMakesADeadLetterThatHoldsNoGroup(t *testing.T) {
 	for name, change := range map[string]func(fleet){
-		"on-dead=continue": func(f fleet) { f.set(client.Setting{Setting: wire.SettingOnDead, Value: wire.OnDeadContinue}) },
+		"on-dead=continue": func(f fleet) {
+			f.set(client.Setting{Setting: wire.SettingOnDead, Value: wire.OnDeadContinue})
+		},
 		"a redrive policy": func(f fleet) {
-			sure(0, f.owner.ReplaceLabels(f.t.Context(), f.name, map[string]string{"sqs.RedrivePolicy": "x.fifo after 9"}))
+			labels := map[string]string{"sqs.RedrivePolicy": "x.fifo after 9"}
+			sure(0, f.owner.ReplaceLabels(f.t.Context(), f.name, labels))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inVirtualTime(t, func(t *testing.T, cluster *clienttest.Cluster) {
 				f := startStalledFIFOQueue(t, cluster)
 				change(f)
-				if causes := f.explain(); causes[0].ID != "order_retry" || strings.Contains(causes[0].Next, "failures=") {
+				causes := f.explain()
+				if causes[0].ID != "order_retry" || strings.Contains(causes[0].Next, "failures=") {
 					t.Errorf("the causes are %+v", causes)
 				}
 			})

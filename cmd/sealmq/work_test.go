@@ -198,7 +198,8 @@ func TestWorkWarnsOfALateSuccess(t *testing.T) {
 		t.Errorf("%+v", box)
 	}
 	work.interrupt()
-	if stderr := j.exits(work, 0); strings.Count(stderr, "--hard-time-limit") != 1 || !strings.Contains(stderr, "seq 2") {
+	stderr := j.exits(work, 0)
+	if strings.Count(stderr, "--hard-time-limit") != 1 || !strings.Contains(stderr, "seq 2") {
 		t.Errorf("the warnings are: %s", stderr)
 	}
 }

@@ -78,8 +78,8 @@ func (e *explanation) adviseDeadLetter() string {
 		return ""
 	}
 	return fmt.Sprintf(". If the message can never succeed, let it become a dead letter, which still holds its group, "+
-		"and which you can requeue or discard: sealmq mailbox set %s lease-expiry=failure failures=%d. After an outage "+
-		"of more than an hour, you must then requeue the first message of each group", e.Name, inAnHour)
+		"and which you can requeue or discard: sealmq mailbox set %s lease-expiry=failure failures=%d. After an "+
+		"outage of more than an hour, you must then requeue the first message of each group", e.Name, inAnHour)
 }
 
 // explainGaps reports that the cluster has removed messages from ordering keys.

@@ -28,8 +28,9 @@ func (e *explanation) explainMaxLeased() {
 	holders := slices.DeleteFunc(slices.Clone(e.Connections), func(c admin.ConnectionInfo) bool {
 		return c.Leases == 0
 	})
-	f := e.addCause("max_leased", e.Troubles&wire.TroubleTooOld != 0, "as many messages are leased as max-leased allows",
-		"%s ready, and %s leased%s", formatCount(e.Ready), formatCount(e.Leased), locateReceivers(holders))
+	f := e.addCause("max_leased", e.Troubles&wire.TroubleTooOld != 0,
+		"as many messages are leased as max-leased allows", "%s ready, and %s leased%s",
+		formatCount(e.Ready), formatCount(e.Leased), locateReceivers(holders))
 	isWorker := func(c admin.ConnectionInfo) bool { return c.Receiver.HoldingMillis > 0 }
 	if len(holders) == 0 || slices.ContainsFunc(holders, isWorker) {
 		f.Next = e.adviseOnLimit("if more jobs may run at a time: sealmq mailbox set " + e.Name + " max-leased=MORE")

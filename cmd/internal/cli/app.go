@@ -345,8 +345,8 @@ func (a *App) sayEvent(e client.Event) {
 	case client.EventNewKey:
 		a.Out.Say("%s has a new key, signed by its previous key or its organisation: %s", e.Name, e.Fingerprint)
 	case client.EventNewOwner:
-		a.Out.Line(fmt.Sprintf("warning: %s: the owner has changed from %s to %s, which has a newer title, and can read "+
-			"what is sent from now on", e.Mailbox, e.FormerName, e.Name))
+		a.Out.Line(fmt.Sprintf("warning: %s: the owner has changed from %s to %s, which has a newer title, and can "+
+			"read what is sent from now on", e.Mailbox, e.FormerName, e.Name))
 	}
 	if a.OnEvent != nil {
 		a.OnEvent(e)

@@ -281,8 +281,8 @@ func (w *work) handle(ctx context.Context, m *client.Message) error {
 		return w.verdictOf(exit, &stderr, false)
 	}
 	if p.overdue {
-		w.Out.Line(fmt.Sprintf("warning: %s: the program exceeded its time limit of %v, but its exit code 0 counts as a "+
-			"success. If the signal can leave its work unfinished, use --hard-time-limit instead of --time-limit",
+		w.Out.Line(fmt.Sprintf("warning: %s: the program exceeded its time limit of %v, but its exit code 0 counts "+
+			"as a success. If the signal can leave its work unfinished, use --hard-time-limit instead of --time-limit",
 			aboutJob(m), w.limit.time))
 	}
 	if !reply {

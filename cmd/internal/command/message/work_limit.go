@@ -33,8 +33,8 @@ func parseRunLimit(softText, hardText string, grace time.Duration) (runLimit, er
 		return runLimit{}, fail.Usage(form, "--hard-time-limit", hardText)
 	}
 	if soft > 0 && hard > 0 {
-		return runLimit{}, fail.Usage("give either --hard-time-limit or --time-limit. --grace sets how long a program " +
-			"may run after the signal")
+		return runLimit{}, fail.Usage("give either --hard-time-limit or --time-limit. --grace sets how long a " +
+			"program may run after the signal")
 	}
 	return runLimit{time: max(soft, hard), grace: max(grace, killAfter), isHard: hard > 0}, nil
 }
