@@ -45,6 +45,7 @@ func (n bodyNode) ClusterClosed() bool                   { return n.backups.Clos
 func (n bodyNode) DiskFull() bool                        { return n.disks.Space.OwnIsFull() }
 func (n bodyNode) FreeBytes() int64                      { return n.disks.Space.FreshUsage().Free }
 func (n bodyNode) MissingBytes() int64                   { return n.disks.Space.FreshUsage().MissingBytes() }
+func (n bodyNode) MinFreeBytes() int64                   { return n.disks.Space.Usage().MinFreeBytes() }
 func (n bodyNode) ReleaseReserveFor(bytes int64)         { n.disks.Space.ReleaseReserveFor(bytes) }
 func (n bodyNode) Idle() bool                            { return n.idle.Load() }
 func (n bodyNode) OutdatedSegment() uint64               { return n.keys.OutdatedSegment() }

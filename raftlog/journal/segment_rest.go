@@ -24,22 +24,42 @@ func (j *Journal) Rest() {
 	}
 }
 
-// SetDiskFull says whether the disk is nearly full. While it is, the journal keeps no more spares than it always
-// reserves, so that dropping a segment frees its space.
-func (j *Journal) SetDiskFull(full bool) {
-	s := j.spares
+// SetLowSpace says that the disk is nearly full, or soon will be. The journal then keeps no more spares than it always
+// reserves, so that dropping a segment frees its space. Until the next call, it adds spares of at most spareBytes.
+func (j *Journal) SetLowSpace(spareBytes int64) { j.spares.setSpace(true, spareBytes) }
+
+// SetAmpleSpace undoes [Journal.SetLowSpace].
+func (j *Journal) SetAmpleSpace() { j.spares.setSpace(false, 0) }
+
+func (s *spares) setSpace(isLow bool, spareBytes int64) {
 	s.mu.Lock()
-	begins := full && !s.diskFull
-	s.diskFull = full
+	changes := isLow != s.isSpaceLow || isLow && !s.mayAdd() && spareBytes >= s.o.SegmentBytes
+	s.isSpaceLow, s.budgetBytes = isLow, spareBytes
 	s.mu.Unlock()
-	if begins {
+	if changes {
 		s.signal()
 	}
 }
 
+// mayAdd reports whether the disk can afford another spare. The caller holds the lock.
+func (s *spares) mayAdd() bool { return !s.isSpaceLow || s.budgetBytes >= s.o.SegmentBytes }
+
+// claimSpare returns the number for another spare. It reports false if there are limit spares, or if the disk cannot
+// afford another.
+func (s *spares) claimSpare(limit func() int) (number uint64, ok bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.ready) >= limit() || !s.mayAdd() {
+		return 0, false
+	}
+	s.budgetBytes -= s.o.SegmentBytes
+	s.number++
+	return s.number, true
+}
+
 // maxCount returns how many spares there may be. The caller holds the lock.
 func (s *spares) maxCount() int {
-	if s.diskFull {
+	if s.isSpaceLow {
 		return s.targetCount()
 	}
 	return s.keep

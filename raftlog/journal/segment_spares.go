@@ -27,12 +27,14 @@ const (
 type spares struct {
 	o *Options
 
-	mu       sync.Mutex
-	ready    []spare
-	number   uint64 // of the newest spare's name
-	noSpace  bool
-	resting  bool // see Journal.Rest
-	diskFull bool // see Journal.SetDiskFull
+	mu      sync.Mutex
+	ready   []spare
+	number  uint64 // of the newest spare's name
+	noSpace bool
+	resting bool // see Journal.Rest
+
+	isSpaceLow  bool  // see Journal.SetLowSpace
+	budgetBytes int64 // for further spares, while space is low
 
 	released []uint64 // segments that were given up and may become spares
 	keep     int      // the most spares that there may be; given-up segments become spares until then
@@ -156,13 +158,9 @@ func (s *spares) recycleReleased() error {
 // recycleSegment renames the file of a released segment to a spare. It deletes the file instead if there are enough
 // spares or the file was trimmed.
 func (s *spares) recycleSegment(segment string) error {
-	s.mu.Lock()
-	enough := len(s.ready) >= s.maxCount()
-	s.number++
-	name := spareName(s.number)
-	s.mu.Unlock()
-	whole := false
-	if !enough {
+	number, isWanted := s.claimSpare(s.maxCount)
+	name, whole := spareName(number), false
+	if isWanted {
 		var err error
 		if whole, err = s.hasFullSize(segment); err != nil {
 			return ignoreMissing(err)
@@ -250,14 +248,8 @@ func (s *spares) run(j *Journal) {
 // replenish reserves segments until there are enough.
 func (s *spares) replenish() error {
 	for {
-		s.mu.Lock()
-		enough := len(s.ready) >= s.targetCount()
-		if !enough {
-			s.number++
-		}
-		number := s.number
-		s.mu.Unlock()
-		if enough || s.stopped() {
+		number, isWanted := s.claimSpare(s.targetCount)
+		if !isWanted || s.stopped() {
 			return nil
 		}
 		name, err := reserveSpare(s.o, number, s.o.SegmentBytes)

@@ -65,9 +65,11 @@ func TestSparesShrinkWithTheJournal(t *testing.T) {
 		}
 		for _, tt := range []struct {
 			left, extra int
-			full        bool
+			isLow       bool
 		}{{40, 5, false}, {32, 0, true}, {24, 3, false}, {1, 0, false}} {
-			j.SetDiskFull(tt.full)
+			if j.SetAmpleSpace(); tt.isLow {
+				j.SetLowSpace(1 << 30)
+			}
 			closed := j.Closed()
 			gone := closed[:len(closed)-tt.left]
 			if err := j.Group(1).SetBase(closed[len(gone)].Runs[0].First, 1); err != nil {

@@ -37,6 +37,8 @@ type Node interface {
 	// nearly full needs until sends resume.
 	FreeBytes() int64
 	MissingBytes() int64
+	// MinFreeBytes returns the free space below which sends are refused.
+	MinFreeBytes() int64
 	// ReleaseReserveFor releases the disk's reserve if so many bytes cannot be written safely without it.
 	ReleaseReserveFor(bytes int64)
 	// Idle reports whether hardly anything has been written for a while.

@@ -51,7 +51,8 @@ type fakeNode struct {
 	outdated uint64
 	boxes    byte // the number of mailboxes that were created
 
-	enoughBytes int64 // the disk counts as full while less than this is free
+	enoughBytes  int64 // the disk counts as full while less than this is free
+	minFreeBytes int64
 }
 
 // startFakeNode returns a node whose journal has the smallest possible size. It must be called in a synctest bubble.
@@ -187,6 +188,7 @@ func (n *fakeNode) LastHealthyAt(string) time.Time               { return time.N
 func (n *fakeNode) ClusterClosed() bool                          { return false }
 func (n *fakeNode) DiskFull() bool                               { return n.MissingBytes() > 0 }
 func (n *fakeNode) MissingBytes() int64                          { return max(n.enoughBytes-n.FreeBytes(), 0) }
+func (n *fakeNode) MinFreeBytes() int64                          { return n.minFreeBytes }
 func (n *fakeNode) ReleaseReserveFor(int64)                      {}
 func (n *fakeNode) Idle() bool                                   { return false }
 func (n *fakeNode) Stopping() bool                               { return false }

@@ -94,8 +94,9 @@ func (s *Service) ReclaimSpace(ctx context.Context) error {
 	return s.relocator.runRound(ctx)
 }
 
-// runRound makes room on a disk that is nearly full. Otherwise it brings the journal back within its size limit, and
-// shrinks it further if the node is idle. The caller keeps all replicas from stopping.
+// runRound makes room on a disk that is nearly full. Otherwise it brings the journal back within its size limit, makes
+// room if space is low, and shrinks the journal further if the node is idle. The caller keeps all replicas from
+// stopping.
 func (s *relocator) runRound(ctx context.Context) error {
 	if changes := s.o.Placer.Changes(); changes != s.placerChanges {
 		s.placerChanges, s.kept, s.keptBytes, s.lowestIdleExcess = changes, map[uint64]keepReason{}, 0, 0
@@ -108,7 +109,7 @@ func (s *relocator) runRound(ctx context.Context) error {
 		}
 	}
 	full := s.node.DiskFull()
-	s.journal.SetDiskFull(full)
+	low := s.followDisk(full)
 	s.outdatedSegment = s.node.OutdatedSegment()
 	if full {
 		s.journalLimit = LeastSegments * s.o.SegmentBytes
@@ -118,12 +119,19 @@ func (s *relocator) runRound(ctx context.Context) error {
 		return s.enforceJournalLimit(ctx, full)
 	}
 	s.journalLimit = s.maxJournalBytes
-	s.endShortage()
 	if err := s.enforceJournalLimit(ctx, full); err != nil {
 		return err
 	}
-	if err := s.dropDeadSegments(); err != nil || !s.node.Idle() {
+	if err := s.dropDeadSegments(); err != nil {
 		return err
+	}
+	if low {
+		if busy, err := s.makeRoom(ctx); busy || err != nil {
+			return err
+		}
+	}
+	if !s.node.Idle() {
+		return nil
 	}
 	return s.shrinkIdleJournal(ctx)
 }

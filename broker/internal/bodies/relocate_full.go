@@ -14,6 +14,10 @@ import (
 // them refused for too long. The relocator then weighs all closed segments and all files of bodies/. It drops the dead
 // segments at once, and rewrites the others in steps, the emptiest first, until sends resume or little is left to gain.
 // A step writes at most half of the free space.
+//
+// The same steps keep sends from being refused while space is low, which is less than lowFactor times the minimum. A
+// rewrite costs as much as is live, and more of that dies the longer it waits. So the share that must be dead falls
+// with the free space, from a half to 1/gainShare shortly before the disk is full.
 
 const (
 	// gainShare is the limit of what is worth rewriting: 1/gainShare of a segment or file must be dead.
@@ -24,6 +28,13 @@ const (
 	// weighPause is how many times as long as a weighing the relocator waits before the next one. If no message has
 	// gone since, it waits quietPause times longer still.
 	weighPause, quietPause = 3, 10
+	// lowFactor is how many times its minimum of free space a disk should have.
+	lowFactor = 2
+	// deathShare is how much must die on a disk that is only low before it is weighed again without quietPause:
+	// 1/deathShare of its minimum of free space.
+	deathShare = 16
+	// workingSegments is the free space that the journal's spares must leave, so that any segment can be relocated.
+	workingSegments = 2
 )
 
 // Progress says how a node gets on with making room on a disk that is nearly full. The sizes are in bytes.
@@ -38,12 +49,15 @@ type Progress struct {
 // Progress returns the progress of making room. It returns nil if the disk is not full, or has not been weighed yet.
 func (s *Service) Progress() *Progress { return s.progress.Load() }
 
-// shortage is the state of the relocator while the disk is nearly full.
+// shortage is the state of the relocator while the disk is low or nearly full.
 type shortage struct {
+	isFull bool
+
 	plan []candidate // the emptiest first
 	// plannedLive is the size of the live bodies when the plan was made, or -1 if the relocator has freed space since
 	// and the plan is used up. pause is the least time between two plans.
 	plannedLive int64
+	plannedDead int64 // the result of countDeadBytes then
 	plannedAt   time.Time
 	pause       time.Duration
 
@@ -95,14 +109,34 @@ func joinSegments(weighed []weighedSegment) (c candidate) {
 	return c
 }
 
+// followDisk tells the journal how much space there is, and reports whether that is low. It forgets the plan when the
+// disk has become full or has ample space, and the progress when it is not full.
+func (s *relocator) followDisk(full bool) (low bool) {
+	free := s.node.FreeBytes()
+	low = full || free < lowFactor*s.node.MinFreeBytes()
+	if low {
+		s.journal.SetLowSpace(free - workingSegments*s.o.SegmentBytes)
+	} else {
+		s.journal.SetAmpleSpace()
+	}
+	if !low || full && !s.shortage.isFull {
+		s.shortage = shortage{}
+	}
+	s.shortage.isFull = full
+	if !full {
+		s.progress.Store(nil)
+	}
+	return low
+}
+
 // makeRoom takes one step towards enough free space. It reports whether the relocator is still freeing space.
 func (s *relocator) makeRoom(ctx context.Context) (busy bool, err error) {
 	// Files are deleted in the background, so the disk does not show the gain of a step at once.
 	if time.Since(s.shortage.freedAt) < relocateInterval/2 {
 		return true, nil
 	}
-	missing := s.node.MissingBytes()
-	if missing == 0 {
+	full, goal := s.shortage.isFull, s.chooseGoal()
+	if goal.missingBytes <= 0 {
 		return true, nil // The node is about to notice that.
 	}
 	freed, planned := int64(0), s.isPlanDue()
@@ -110,26 +144,42 @@ func (s *relocator) makeRoom(ctx context.Context) (busy bool, err error) {
 		freed, err = s.planRewrites(ctx)
 	}
 	if freed == 0 && err == nil {
-		freed, err = s.rewriteEmptiest(ctx, missing)
+		freed, err = s.rewriteEmptiest(ctx, goal)
 	}
-	if freed == 0 && err == nil && planned {
+	if freed == 0 && err == nil && planned && full {
 		err = s.freeRemainder(ctx)
 	}
 	if freed > 0 {
 		s.shortage.freedAt = time.Now()
 		s.shortage.freedBytes += freed
 	}
-	if freed > 0 && len(s.shortage.plan) == 0 {
+	if freed > 0 && len(s.shortage.plan) == 0 && full {
 		s.shortage.plannedLive = -1 // Candidates that were too large may fit now.
 	}
-	s.publishProgress(missing, freed)
+	if full {
+		s.publishProgress(goal.missingBytes, freed)
+	}
 	return freed > 0, err
 }
 
-// endShortage forgets the plan and the progress, once the disk has room.
-func (s *relocator) endShortage() {
-	s.shortage = shortage{}
-	s.progress.Store(nil)
+// goal says what one step is to do.
+type goal struct {
+	missingBytes int64   // It ends when it has freed so much.
+	keepBytes    int64   // It rewrites further candidates only if so much stays free meanwhile.
+	deadShare    float64 // It leaves the candidates of which less is dead.
+}
+
+// chooseGoal returns the goal of the next step. On a disk that is only low, a step should not make it full.
+func (s *relocator) chooseGoal() goal {
+	if s.shortage.isFull {
+		return goal{missingBytes: s.node.MissingBytes()}
+	}
+	free, least := s.node.FreeBytes(), s.node.MinFreeBytes()
+	urgent, ample := least+least/4, lowFactor*least
+	return goal{
+		missingBytes: ample - free, keepBytes: least,
+		deadShare: float64(free-urgent) / float64(ample-urgent) / 2,
+	}
 }
 
 // roomBytes returns how much one step may write. The other half of the free space is for the logs and the stores.
@@ -144,11 +194,24 @@ func (s *relocator) joinedBytes() int64 {
 // isPlanDue reports whether the segments and files should be weighed again.
 func (s *relocator) isPlanDue() bool {
 	age := time.Since(s.shortage.plannedAt)
+	if !s.shortage.isFull { // The live bytes change with every send, and most dead ones go without a plan.
+		hasDied := s.countDeadBytes()-s.shortage.plannedDead > s.node.MinFreeBytes()/deathShare
+		return hasDied && age >= s.shortage.pause || age >= quietPause*s.shortage.pause
+	}
 	if s.LiveBytes() != s.shortage.plannedLive {
 		return age >= s.shortage.pause
 	}
 	// A lagging node may have caught up, or another program may have freed the space that a candidate needs.
 	return len(s.shortage.plan) == 0 && age >= quietPause*s.shortage.pause
+}
+
+// countDeadBytes estimates how much of the journal and of bodies/ holds no live body.
+func (s *relocator) countDeadBytes() int64 {
+	stored := s.journal.Stats().Bytes
+	for g := range s.node.Groups() {
+		stored += g.relocatedBytes
+	}
+	return stored - s.LiveBytes()
 }
 
 // planRewrites compacts the logs, drops the dead segments, and lists the other segments and the ranges of bodies/ that
@@ -174,7 +237,7 @@ func (s *relocator) planRewrites(ctx context.Context) (freed int64, err error) {
 	slices.SortStableFunc(s.shortage.plan, func(a, b candidate) int {
 		return cmp.Compare(float64(a.live)/float64(a.bytes), float64(b.live)/float64(b.bytes))
 	})
-	s.shortage.plannedAt = time.Now()
+	s.shortage.plannedAt, s.shortage.plannedDead = time.Now(), s.countDeadBytes()
 	s.shortage.pause = max(relocateInterval, weighPause*time.Since(began))
 	for _, segment := range dead {
 		if s.kept[segment.Number] != unneeded {
@@ -247,21 +310,24 @@ func (s *relocator) planRanges(ctx context.Context, g *Group) error {
 	return nil
 }
 
-// rewriteEmptiest rewrites the first candidates of the plan, until it has freed missingBytes or used up the room of a
+// rewriteEmptiest rewrites the first candidates of the plan, until it has reached the goal or used up the room of a
 // step. It discards those that cannot be rewritten at present. It returns about how much it has freed.
-func (s *relocator) rewriteEmptiest(ctx context.Context, missingBytes int64) (freed int64, err error) {
+func (s *relocator) rewriteEmptiest(ctx context.Context, goal goal) (freed int64, err error) {
 	room, written := s.roomBytes(), int64(0)
-	for len(s.shortage.plan) > 0 && freed < missingBytes && written < maxRelocateBytes && ctx.Err() == nil {
+	for len(s.shortage.plan) > 0 && freed < goal.missingBytes && written < maxRelocateBytes && ctx.Err() == nil {
 		c := s.shortage.plan[0]
+		if float64(c.gain()) < goal.deadShare*float64(c.bytes) {
+			break
+		}
 		cost := c.live
 		if c.bodies != nil {
 			cost, err = s.stores.RewriteBytes(c.bodies)
 		}
-		if err != nil || written > 0 && written+cost > room {
+		if err != nil || written > 0 && (written+cost > room || s.node.FreeBytes()-cost < goal.keepBytes) {
 			break
 		}
 		s.shortage.plan = s.shortage.plan[1:]
-		if cost > room || cost > gainShare*c.gain() {
+		if cost > room || cost > gainShare*c.gain() || s.isOutdated(&c) {
 			continue
 		}
 		written += cost
@@ -275,6 +341,14 @@ func (s *relocator) rewriteEmptiest(ctx context.Context, missingBytes int64) (fr
 		}
 	}
 	return freed, err
+}
+
+// isOutdated reports whether a segment of a candidate has been dropped since the plan was made.
+func (s *relocator) isOutdated(c *candidate) bool {
+	closed := s.journal.Closed()
+	return slices.ContainsFunc(c.segments, func(planned journal.Segment) bool {
+		return !slices.ContainsFunc(closed, func(now journal.Segment) bool { return now.Number == planned.Number })
+	})
 }
 
 // rewriteCandidate rewrites a range, or relocates and drops segments. It reports whether all old files can go.

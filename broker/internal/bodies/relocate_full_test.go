@@ -162,6 +162,71 @@ func TestMakingRoomNeedsNoMoreThanThereIs(t *testing.T) {
 	})
 }
 
+// Another program has filled the disk during a burst of sends, which have used up the journal's spare segments.
+func TestMakingRoomGivesNoneToSpareSegments(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := startFakeNode(t)
+		n.storeBacklog(false)
+		left := n.deleteMessages(func(i int) bool { return i%4 == 0 })
+		time.Sleep(time.Minute) // The journal prepares its spare segments.
+		n.disk.SetFree(60 << 10)
+		for i := byte(0); n.journal.Stats().SpareSegments > 0; i += 4 {
+			n.boxes = i // The next mailbox takes the place of a deleted one.
+			n.send(1, 1)
+			left++
+		}
+		n.fillDisk(60<<10, 220<<10)
+		n.runFor(relocateInterval)
+		n.fillDisk(130<<10, 150<<10)
+		n.runFor(time.Minute)
+		if n.DiskFull() {
+			t.Errorf("%d bytes are free", n.FreeBytes())
+		}
+		if found := n.checkDisk(); found.Missing > 0 || found.Messages != left || n.journal.Stats().SpareSegments == 0 {
+			t.Errorf("there are %d spare segments, and the bodies are %+v", n.journal.Stats().SpareSegments, found)
+		}
+	})
+}
+
+// countRelocated returns how many live bodies have left the journal.
+func (n *fakeNode) countRelocated() (count int) {
+	for _, m := range n.live() {
+		if n.group.isRelocated(&m.Address) {
+			count++
+		}
+	}
+	return count
+}
+
+// A sixth of the backlog is dead, which is worth rewriting only shortly before sends are refused.
+func TestLowDiskIsRewrittenOnlyWhenItMustBe(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := startFakeNode(t)
+		n.storeBacklog(false)
+		left := n.deleteMessages(func(i int) bool { return i%6 == 0 })
+		n.minFreeBytes = 8 << 20
+		n.disk.SetFree(15 << 20)
+		n.runFor(time.Minute)
+		if relocated := n.countRelocated(); relocated > 0 {
+			t.Errorf("%d bodies were rewritten for little gain", relocated)
+		}
+		n.disk.SetFree(9 << 20)
+		n.runFor(time.Minute)
+		if gained := n.FreeBytes() - 9<<20; gained < 150<<10 {
+			t.Errorf("only %d bytes were freed", gained)
+		}
+		n.disk.SetHook(func(call simdisk.Call) simdisk.Fault {
+			if call.Op == simdisk.OpCreate {
+				t.Errorf("the node still creates files: %v", call)
+			}
+			return simdisk.Fault{}
+		})
+		n.runFor(10 * time.Minute)
+		n.disk.SetHook(nil)
+		n.checkIntact(left)
+	})
+}
+
 // The disk does not count as full, but has no room to merge all files of bodies/ at once.
 func TestSweepOnATightDiskNeedsNoMoreThanThereIs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -73,6 +73,32 @@ func (c *crowded) resumesWithin(d time.Duration) {
 	c.Logs.Errors(c.T)
 }
 
+// sendWithoutRefusal sends about 1 MB a second, and fails the test if a message finds the disk full.
+func (c *crowded) sendWithoutRefusal(bytes int) {
+	for range bytes / crowdedBytes {
+		Try(c.Owner.Send(c.T.Context(), c.boxes[1], make([]byte, crowdedBytes), client.FailFast())).In(c.T)
+		time.Sleep(50 * time.Millisecond)
+	}
+	c.resumesWithin(5 * time.Second)
+}
+
+// A purge leaves 7.5 MB of gaps in all segments, and sends are refused below 20 MiB.
+func TestFreedDiskStaysUsable(t *testing.T) {
+	SimulateSubtest(t, "after it was full", func(t *testing.T) {
+		c := newCrowded(t)
+		c.fillDisk()
+		Try(c.Owner.PurgeMailbox(t.Context(), c.boxes[0], client.PurgeOptions{})).In(t)
+		c.resumesWithin(10 * time.Second)
+		c.sendWithoutRefusal(4 << 20)
+	})
+	SimulateSubtest(t, "before it is full", func(t *testing.T) {
+		c := newCrowded(t)
+		Try(c.Owner.PurgeMailbox(t.Context(), c.boxes[0], client.PurgeOptions{})).In(t)
+		c.disk.SetFree(20 << 20) // With the reserve, that is 24 MiB.
+		c.sendWithoutRefusal(8 << 20)
+	})
+}
+
 func TestSendsResumeAfterTheAdviceForAFullDisk(t *testing.T) {
 	SimulateSubtest(t, "consuming the advised amount", func(t *testing.T) {
 		c := newCrowded(t)
