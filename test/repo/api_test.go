@@ -19,7 +19,8 @@ import (
 
 // apiPackages are the packages that programs import.
 var apiPackages = []string{
-	"client", "client/admin", "client/clienttest", "client/handlertest", "client/otelsealmq", "envelope", "wire",
+	"client", "client/admin", "client/clienttest", "client/handlertest", "client/otelsealmq", "client/postgres",
+	"envelope", "wire",
 }
 
 // A program that compiles with one release compiles with every later one.

@@ -129,7 +129,8 @@ var arrows = map[string][]string{
 	},
 	"cmd/sealmq-web": {"web"},
 
-	"outbox": {"internal/sqsgroup", "manage/fail"},
+	"outbox/callstest": {},
+	"outbox":           {"internal/sqsgroup", "manage/fail"},
 
 	"sidecar": {
 		"internal/sys/ingress", "internal/sys/throttle", "sidecar/backend", "sidecar/push", "sidecar/rest",
@@ -253,6 +254,7 @@ var arrows = map[string][]string{
 		"internal/sys/network",
 	},
 	"client/otelsealmq": {"client"},
+	"client/postgres":   {"client"},
 
 	"broker": {
 		"broker/internal/history", "broker/node", "broker/server", "internal/sys/ingress", "internal/sys/network",
@@ -557,7 +559,8 @@ func isLight(root, dep string) bool {
 		return true
 	}
 	return slices.ContainsFunc(light, func(l string) bool { return within(dep, l) }) ||
-		root == module+"/client/otelsealmq" && within(dep, "go.opentelemetry.io")
+		root == module+"/client/otelsealmq" && within(dep, "go.opentelemetry.io") ||
+		root == module+"/client/postgres" && dep == "go.opentelemetry.io/otel/trace"
 }
 
 // listOwnPackages returns the packages of this module among roots and all that they import.
@@ -608,7 +611,7 @@ func TestDataOfReleasesIsNotDownloaded(t *testing.T) {
 	}
 }
 
-func TestOnlyItsAdapterLinksOpenTelemetry(t *testing.T) {
+func TestOnlyTracingPackagesLinkOpenTelemetry(t *testing.T) {
 	all := goList(t, true, module+"/...")
 	isOpenTelemetry := func(dep string) bool { return within(dep, "go.opentelemetry.io") }
 	var linking []string
@@ -618,7 +621,7 @@ func TestOnlyItsAdapterLinksOpenTelemetry(t *testing.T) {
 		}
 	}
 	const adapter = module + "/client/otelsealmq"
-	if !slices.Equal(linking, []string{adapter}) {
+	if slices.Sort(linking); !slices.Equal(linking, []string{adapter, module + "/client/postgres"}) {
 		t.Errorf("these packages link OpenTelemetry: %q", linking)
 	}
 	if slices.Contains(reached(all, adapter), "go.opentelemetry.io/otel/sdk/trace") {
