@@ -171,7 +171,19 @@ test-tools: ## the tests that need root, systemd, curl, jq, HAProxy or promtool
 	$(GO) test -C tools/release -count=1 -vet=off .
 
 test-outbox: test-pipeline ## the outbox, and a pipeline in three languages through kills and restores; needs PostgreSQL, PgBouncer and micromamba
-	$(TEST) -count=1 ./outbox/... ./cmd/sealmq/outboxtest
+	$(TEST) -count=1 $(POSTGRES_TESTS)
+
+# The oldest supported PostgreSQL and the newest. PostgreSQL does not run as root, so every user must reach its programs.
+POSTGRES_VERSIONS = 13 18
+POSTGRES_TESTS = ./outbox/... ./cmd/sealmq/outboxtest $(wildcard ./client/postgres)
+test-postgres: ## the Go tests of the outbox with PostgreSQL 13 and 18; needs PgBouncer and micromamba; POSTGRES_VERSIONS= for others, RUN= for some tests
+	@dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && chmod go+rx "$$dir" && failed= && \
+	for version in $(POSTGRES_VERSIONS); do echo "== PostgreSQL $$version"; \
+	  micromamba create -y -q -p "$$dir/$$version" --override-channels -c conda-forge "postgresql=$$version" && \
+	  PATH="$$dir/$$version/bin:$$PATH" $(TEST) -count=1 $(if $(RUN),-run '$(RUN)') $(POSTGRES_TESTS) || \
+	  failed="$$failed $$version"; \
+	done; \
+	test -z "$$failed" || { echo "FAILED with PostgreSQL$$failed" >&2; exit 1; }
 
 test-pipeline: export PATH := $(PIPELINE_ENV)/bin:$(PATH)
 test-pipeline: build pipeline-tools client/typescript/node_modules/.package-lock.json $(PIPELINE)/node/node_modules/.package-lock.json ## the pipeline of make test-outbox; SEED= and ROUNDS= for other and more faults
@@ -430,5 +442,5 @@ fuzz: ## every fuzz target for ten seconds on one CPU; FUZZTIME= for another tim
 	  xargs -n 2 -P "$$(getconf _NPROCESSORS_ONLN)" sh -c \
 	  '$(GO) test -vet=off -run "^$$" -fuzz "^$$1$$" -fuzztime $(FUZZTIME) -parallel 1 "$$0" || { echo "$$1 has failed" >&2; exit 1; }'
 
-.PHONY: help ci release-check lint lint-tools lint-js-tools lint-shell lint-python lint-js lint-go rekeys test-repo build packages test-packages vulns demo test test-race test-full test-tools test-outbox test-pipeline pipeline-tools test-js python-tools python-package test-python test-guides test-pip test-frameworks bench-python conformance lies lies-planted interop interop-python test-java docs chart test-deploy browser check promises claims bench bench-peers bench-topics bench-readme generate prove prove-sample sim sim-years sim-exact sim-planted stores soak fuzz
+.PHONY: help ci release-check lint lint-tools lint-js-tools lint-shell lint-python lint-js lint-go rekeys test-repo build packages test-packages vulns demo test test-race test-full test-tools test-outbox test-postgres test-pipeline pipeline-tools test-js python-tools python-package test-python test-guides test-pip test-frameworks bench-python conformance lies lies-planted interop interop-python test-java docs chart test-deploy browser check promises claims bench bench-peers bench-topics bench-readme generate prove prove-sample sim sim-years sim-exact sim-planted stores soak fuzz
 .DEFAULT_GOAL := help

@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -31,8 +32,8 @@ log_disconnections = 0
 `
 
 // StartPooler starts PgBouncer in transaction mode, until the test ends. It returns a URL that leads through PgBouncer
-// to the same database, as the same user.
-func (s *Server) StartPooler(tb testing.TB, databaseURL string) string {
+// to the same database, as the same user. A setting such as "pool_mode = session" overrides the default.
+func (s *Server) StartPooler(tb testing.TB, databaseURL string, settings ...string) string {
 	tb.Helper()
 	program, err := exec.LookPath("pgbouncer")
 	if err != nil {
@@ -57,7 +58,7 @@ func (s *Server) StartPooler(tb testing.TB, databaseURL string) string {
 	users, config := filepath.Join(dir, "users"), filepath.Join(dir, "pgbouncer.ini")
 	password, _ := address.User.Password()
 	check(writeFile(users, fmt.Sprintf("%q %q\n", address.User.Username(), password)))
-	check(writeFile(config, fmt.Sprintf(poolerConfig, s.port.number, port.number, users)))
+	check(writeFile(config, fmt.Sprintf(poolerConfig, s.port.number, port.number, users)+strings.Join(settings, "\n")))
 	pooler, err := startProcess(newCommand(program, config), filepath.Join(dir, "log"), syscall.SIGKILL)
 	check(err)
 	tb.Cleanup(pooler.stop)
