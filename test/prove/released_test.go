@@ -32,6 +32,8 @@ const (
 	treeName = "$TREE"
 	// passphraseFile is in that directory if an identity has a passphrase.
 	passphraseFile = "pass"
+	// signerFile is the signing program in that directory, if the cluster has external keys.
+	signerFile = "hsm/sign"
 	// restoredBundle is in that directory if the node has yet to be installed from a bundle with restored data.
 	restoredBundle = "restored.bundle"
 )
@@ -219,6 +221,9 @@ func leaveOutChance(document any) {
 		if d["kind"] == "NodeList" {
 			keepLayout(d)
 		}
+		if d["kind"] == "BackupStatus" {
+			keepFields(d, "kind", "signer", "drill", "newer_backups") // The rest describes the running nodes.
+		}
 		if d["kind"] == "BackupLedger" {
 			delete(d, "time") // It is that of the backup, which an earlier command may have created.
 		}
@@ -253,24 +258,27 @@ func countSent(history map[string]any) (sent float64) {
 
 // keepLayout reduces a list of nodes to their states and votes. Ports and leaders differ from run to run.
 func keepLayout(list map[string]any) {
-	keep := func(document any, names ...string) {
-		unwanted := func(name string, _ any) bool { return !slices.Contains(names, name) }
-		maps.DeleteFunc(document.(map[string]any), unwanted)
-	}
-	keep(list, "kind", "copies", "leader_zone", "items")
+	keepFields(list, "kind", "copies", "leader_zone", "items")
 	for _, node := range list["items"].([]any) {
-		keep(node, "node", "state", "groups")
+		keepFields(node.(map[string]any), "node", "state", "groups")
 	}
 }
 
-// command runs a command of the program on the cluster and returns what it prints. "sqs ACTION INPUT" stands for a
-// request to the program's sidecar, and "sign-in NAME" for a sign-in at sealmq-web. After "exit-code", a command may
-// fail, and its exit code is the only answer.
+func keepFields(document map[string]any, names ...string) {
+	maps.DeleteFunc(document, func(name string, _ any) bool { return !slices.Contains(names, name) })
+}
+
+// command runs a command of the program on the cluster and returns what it prints. "sqs ACTION INPUT" and "http PATH"
+// stand for requests to the program's sidecar, and "sign-in NAME" for a sign-in at sealmq-web. After "exit-code", a
+// command may fail, and its exit code is the only answer.
 func (c *cluster) command(line string) (documents []any) {
 	c.t.Helper()
 	if request, ok := strings.CutPrefix(line, "sqs "); ok {
 		action, input, _ := strings.Cut(request, " ")
 		return []any{c.callSQS(action, input)}
+	}
+	if path, ok := strings.CutPrefix(line, "http "); ok {
+		return []any{c.getFromSidecar(path)}
 	}
 	if name, ok := strings.CutPrefix(line, "sign-in "); ok {
 		c.signIn(name)
@@ -295,10 +303,19 @@ func (c *cluster) command(line string) (documents []any) {
 	return documents
 }
 
+// prepareCommand returns the process for a line, which may begin with one of the program's environment variables.
 func (c *cluster) prepareCommand(ctx context.Context, line string) *exec.Cmd {
-	line = strings.ReplaceAll(line, treeName, c.Dir)
-	command := exec.CommandContext(ctx, c.Binary, append(strings.Fields(line), "--output", "json")...)
-	command.Env = append(os.Environ(), "SEALMQ_CONTEXT="+c.context)
+	words := strings.Fields(strings.ReplaceAll(line, treeName, c.Dir))
+	environment := append(os.Environ(), "SEALMQ_CONTEXT="+c.context)
+	if strings.HasPrefix(words[0], "SEALMQ_") {
+		environment = append(environment, words[0])
+		words = words[1:]
+	}
+	command := exec.CommandContext(ctx, c.Binary, append(words, "--output", "json")...)
+	command.Env = environment
+	if file := filepath.Join(c.Dir, signerFile); len(read(file)) > 0 {
+		command.Env = append(command.Env, "SEALMQ_SIGNER="+file)
+	}
 	if file := filepath.Join(c.Dir, passphraseFile); len(read(file)) > 0 {
 		command.Env = append(command.Env, "SEALMQ_PASSPHRASE_FILE="+file)
 	}

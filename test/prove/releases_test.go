@@ -19,9 +19,11 @@ const (
 	fourthRelease = "ef7d85e6"
 	// fifthRelease is 0.5.0, the first one with exact backups.
 	fifthRelease = "cd9466f3"
+	// sixthRelease is 0.6.0, the first one with steps and external keys.
+	sixthRelease = "30cb4848"
 )
 
-var allReleases = []string{firstRelease, secondRelease, thirdRelease, fourthRelease, fifthRelease}
+var allReleases = []string{firstRelease, secondRelease, thirdRelease, fourthRelease, fifthRelease, sixthRelease}
 
 var lastRelease = flag.Bool("last-release", false, "tests that build each release build only the last one")
 

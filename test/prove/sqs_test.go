@@ -67,12 +67,28 @@ func (c *cluster) callSQS(action, input string) any {
 	request.Header.Set("Content-Type", "application/x-amz-json-1.0")
 	request.Header.Set("X-Amz-Target", "AmazonSQS."+action)
 	signRequest(request, input, now)
-	response, err = http.DefaultClient.Do(request)
+	return c.fetchDocument(action, request)
+}
+
+// getFromSidecar starts a sidecar, and returns its answer for a path of the HTTP API.
+func (c *cluster) getFromSidecar(path string) any {
+	c.t.Helper()
+	defer c.startSidecar()()
+	request, err := http.NewRequestWithContext(c.t.Context(), http.MethodGet, c.sidecar+path, nil)
+	must(c.t, err)
+	request.Header.Set("Authorization", "Bearer "+sidecarToken)
+	return c.fetchDocument(path, request)
+}
+
+// fetchDocument returns the JSON with which a request succeeds.
+func (c *cluster) fetchDocument(what string, request *http.Request) any {
+	c.t.Helper()
+	response, err := http.DefaultClient.Do(request)
 	must(c.t, err)
 	defer response.Body.Close()
 	output, err := io.ReadAll(response.Body)
 	if err != nil || response.StatusCode != http.StatusOK {
-		c.t.Fatalf("%s: %s %s %v", action, response.Status, output, err)
+		c.t.Fatalf("%s: %s %s %v", what, response.Status, output, err)
 	}
 	return document(c.t, string(output))
 }

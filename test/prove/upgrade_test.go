@@ -41,7 +41,7 @@ func TestRollingUpgrade(t *testing.T) {
 			program.commands("id new prove", "grant add prove manage prove.>", "--as prove mailbox create prove.old")
 			newer, level3 := openCluster(t, present, dir), commit != firstRelease
 			level := newer.level()
-			level4, level5, level6 := level >= 4, level >= 5, level >= 6
+			level4, level5, level6, level7 := level >= 4, level >= 5, level >= 6, level >= 7
 			c.checkFinalNack("prove.old", level3)
 			if level3 {
 				program.newVault()
@@ -65,6 +65,9 @@ func TestRollingUpgrade(t *testing.T) {
 				if level6 && i == 0 {
 					c.spillLeases("prove.spilled")
 				}
+				if level7 && i < len(c.Nodes)-1 {
+					program.useLevel7("prove." + n.Name)
+				}
 				if level6 && i < len(c.Nodes)-1 {
 					program.useLevel6("prove." + n.Name)
 				}
@@ -86,6 +89,9 @@ func TestRollingUpgrade(t *testing.T) {
 				c.start()
 				program.commands("--as prove send prove.old message", "--as prove recv prove.old --exit-empty")
 				tr.await(200)
+				if level7 && binary == released {
+					newer.useLevel7("prove.newer")
+				}
 				if level6 && binary == released {
 					newer.useLevel6("prove.newer")
 				}
@@ -99,10 +105,14 @@ func TestRollingUpgrade(t *testing.T) {
 					newer.useLevel3("prove.newer")
 					newer.compareReplicas()
 				}
-				want := map[string]string{released: "versions_differ", present: "upgrade_unfinished"}[binary]
 				found := fmt.Sprint(newer.command("doctor --skip no_leader,link_down"))
-				if !strings.Contains(found, want) {
-					t.Errorf("doctor does not find %s: %s", want, found)
+				for finding, want := range map[string]bool{
+					"versions_differ":    binary == released,
+					"upgrade_unfinished": binary == present && level < machine.Level,
+				} {
+					if strings.Contains(found, finding) != want {
+						t.Errorf("doctor should find %s: %t, but says: %s", finding, want, found)
+					}
 				}
 			}
 			if c.checkFinalNack("prove.old", level3); c.level() != level {
@@ -128,6 +138,14 @@ func TestRollingUpgrade(t *testing.T) {
 					}
 					if level6 {
 						program.drainLevel6(prefix)
+					}
+					if level7 {
+						for _, build := range []*cluster{program, newer} {
+							if !build.sendStep(prefix) {
+								t.Errorf("%s does not recognise the step of %s", build.Binary, prefix)
+							}
+						}
+						program.drainLevel7(prefix)
 					}
 				}
 			}
@@ -288,6 +306,48 @@ func (c *cluster) drainLevel6(prefix string) {
 	c.commandAs(stolen, "recv --exit-empty --wait 30s "+stolen)
 	c.commands("--as "+lost+" mailbox reclaim --yes --former-key $TREE/"+lost+".creds",
 		"--as "+lost+" recv --exit-empty --wait 30s "+lost)
+}
+
+// useLevel7 is like useLevel3. It leaves a mailbox at its max-leased, one that has used up its delivery-rate, a
+// postponed message whose delay was ended, and a step.
+func (c *cluster) useLevel7(prefix string) {
+	c.t.Helper()
+	do := func(lines ...string) {
+		c.t.Helper()
+		for _, line := range lines {
+			c.command("--as prove " + strings.ReplaceAll(line, "@", prefix+"."))
+		}
+	}
+	do("mailbox create @leases --set max-leased=1", "mailbox create @rate --set delivery-rate=1/h",
+		"mailbox create @turns --set retry-order=turns", "mailbox create @input @steps --set dedup-window=1d",
+		"send @leases,@rate,@turns,@input first", "send @leases,@rate,@turns second", "recv @rate --wait 30s")
+	c.lease("prove", prefix+".leases --lease 12h")
+	do("nack --delay 12h "+c.lease("prove", prefix+".turns"), "mailbox retry @turns --all")
+	c.sendStep(prefix)
+}
+
+// sendStep receives the input of useLevel7, sends its step, and returns the input to its mailbox.
+func (c *cluster) sendStep(prefix string) (isDuplicate bool) {
+	c.t.Helper()
+	input := c.command("--as prove recv --ack=false --lease 1h --wait 30s " + prefix + ".input")[0]
+	sent := c.command(fmt.Sprintf(withOrigin+"--as prove send %s.steps bill --step bill", field(input, "step_origin"),
+		prefix))[0]
+	c.command("--as prove nack " + field(input, "handle"))
+	return sent.(map[string]any)["duplicate"] == true
+}
+
+// drainLevel7 receives the messages that useLevel7 has left ready, and checks that the limits hold back the others.
+func (c *cluster) drainLevel7(prefix string) {
+	c.t.Helper()
+	for _, box := range []string{prefix + ".leases", prefix + ".rate"} {
+		if peeked := c.command("--as prove peek " + box); len(peeked) == 0 {
+			c.t.Errorf("%s is empty", box)
+		}
+		if exit := c.command("exit-code --as prove recv --exit-empty " + box)[0]; exit == 0.0 {
+			c.t.Errorf("%s has delivered a message beyond its limit", box)
+		}
+	}
+	c.drainMailboxes(prefix, map[string]int{"turns": 2, "steps": 1})
 }
 
 // manyLeases is more than a mailbox keeps in memory.
