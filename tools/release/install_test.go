@@ -2,6 +2,7 @@ package main
 
 import (
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -16,6 +17,27 @@ func readInstallBlock(t *testing.T, heading string) string {
 		t.Fatalf("install.md has no commands under %q", heading)
 	}
 	return block
+}
+
+// The block clones this repository instead of the public one.
+func TestInstallBeginsWithTheLatestRelease(t *testing.T) {
+	needs(t, "git")
+	page := documentReader(t)("reference/compatibility.md")
+	rows := regexp.MustCompile("(?m)^[|] [0-9.]+ [|] `([0-9a-f]+)` [|]").FindAllStringSubmatch(page, -1)
+	if len(rows) == 0 {
+		t.Fatal("compatibility.md lists no release")
+	}
+	latest := rows[len(rows)-1][1]
+	if _, err := output(repository, nil, "git", "cat-file", "-e", latest); err != nil {
+		cannotRun(t, "this test needs the history back to "+latest)
+	}
+	block := readInstallBlock(t, "Install")
+	local := strings.Replace(block, "https://github.com/sealmq/sealmq.git", `"$1" sealmq`, 1)
+	if local == block {
+		t.Fatalf("install.md does not begin with a clone:\n%s", block)
+	}
+	shell(t, t.TempDir(), local+`
+		[ "$(git rev-parse HEAD)" = "$(git rev-parse "$2")" ]`, findRepository(t), latest)
 }
 
 // The block runs without sh -e, as it does when it is pasted into a terminal.
