@@ -5,6 +5,19 @@
 //
 // The services pricing and billing each have a worker in Go, in Node.js and in Python. A message that comes again often
 // goes to another language, so all clients must derive the same steps and inbox keys. Run it with make test-outbox.
+//
+// The test fails if a process ends by itself, or if a fault has not had its effect:
+//
+//   - Each relay is killed, and orders pass while it is down.
+//   - Each worker is killed before an ack, and its message is handled a second time.
+//   - A leader is killed, and orders pass under another one.
+//   - Both database servers crash, and a handler fails.
+//   - All services are rekeyed, and their fingerprints change.
+//   - The cluster is lost and restored, and then again from before the rekey. Each mailbox has confirmed, unhandled
+//     messages that are newer than the backup.
+//   - A handler in each language is held across each restore, and its step fails with lease_lost.
+//   - The relays are killed during a repair, when the mailbox has some repeated rows and lacks others.
+//   - The sender's database is restored, and new rows get the numbers of earlier ones.
 package pipeline
 
 import (
