@@ -434,14 +434,16 @@ var ofRestarts = []string{
 func (c *cluster) warnings() (lines []string) {
 	for _, n := range c.Nodes {
 		for line := range strings.Lines(string(read(n.LogFile()))) {
-			var said struct{ Level, Msg, Error string }
+			var said struct{ Level, Msg, Error, Err string }
 			err := json.Unmarshal([]byte(line), &said)
 			begins := func(text string) bool { return strings.HasPrefix(said.Msg, text) }
 			// A node that stops closes the connections whose handshake is not finished. So does a peer whose dial times
 			// out while a node is starting.
 			closed := strings.HasSuffix(said.Error, net.ErrClosed.Error()) || strings.HasSuffix(said.Error, ": EOF")
 			stops := said.Msg == "peer connection refused" && closed
-			if err == nil && (said.Level == "INFO" || stops || slices.ContainsFunc(ofRestarts, begins)) {
+			// A restarted node takes its groups back, and a backup that was just capturing them tries again.
+			moves := said.Msg == "backup attempt failed on this node" && strings.Contains(said.Err, "no longer leads")
+			if err == nil && (said.Level == "INFO" || stops || moves || slices.ContainsFunc(ofRestarts, begins)) {
 				continue
 			}
 			lines = append(lines, n.Name+": "+strings.TrimSpace(line))
