@@ -258,7 +258,7 @@ test-java: build ## the Java tutorial, and the sidecar with Spring, the SDK for 
 	  -sealmq '$(CURDIR)/bin/sealmq' -java '$(CURDIR)/bin/java'
 
 browser: ## the tests of the pages in make interop; needs Node.js, Chromium and nginx; SCREENSHOTS= a directory for pictures
-	@$(MAKE) --no-print-directory -j3 build $(INTEROP)/node/node_modules/.package-lock.json $(BROWSER)/node_modules/.package-lock.json
+	@$(MAKE) --no-print-directory -j2 build $(BROWSER)/node_modules/.package-lock.json
 	cd $(BROWSER) && SEALMQ='$(CURDIR)/bin/sealmq' SEALMQ_WEB='$(CURDIR)/bin/sealmq-web' \
 	  node --test --test-timeout=1200000 --test-reporter=spec
 
