@@ -27,7 +27,7 @@ func TestJVMPageWithOldestVersions(t *testing.T) {
 }
 
 func TestJVMPageWithStandardQueue(t *testing.T) {
-	followJavaPage(t, strings.NewReplacer("billing.charges.fifo", "billing.orders"))
+	followJavaPage(t, strings.NewReplacer(javaFIFO, "billing.orders"))
 }
 
 // javaReader follows the page, and makes some changes to its files.
@@ -83,8 +83,8 @@ func (r javaReader) checkRefusedStarts(t *testing.T) {
 }
 
 // connectDatabase creates the database that the page names, and sets the page's variables.
-func (r javaReader) connectDatabase(t *testing.T) (query func(sql string) string) {
-	address, err := url.Parse(pgtest.Start(t).CreateDatabase(t))
+func (r javaReader) connectDatabase(t *testing.T, server *pgtest.Server) (query func(sql string) string) {
+	address, err := url.Parse(server.CreateDatabase(t))
 	check(t, err)
 	pgtest.Query(t, address.String(), "CREATE ROLE demo LOGIN PASSWORD 'secret'")
 	pgtest.Query(t, address.String(), "CREATE DATABASE demo OWNER demo")
@@ -96,15 +96,22 @@ func (r javaReader) connectDatabase(t *testing.T) (query func(sql string) string
 }
 
 func (r javaReader) followOutbox(t *testing.T) {
-	query := r.connectDatabase(t)
-	queue := r.changes.Replace("billing.charges.fifo")
+	server := pgtest.Start(t)
+	query := r.connectDatabase(t, server)
+	queue := r.changes.Replace(javaFIFO)
 	r.prints(t, "sh", block(t, javaPage, "sh", "outbox init"))
 	const end = "</dependencies>"
 	r.write(t, "pom.xml", strings.Replace(r.changes.Replace(readJavaFile(t, "pom.xml")), end,
 		block(t, javaPage, "xml", "starter-jdbc")+end, 1))
 	r.save(t, "src/main/java/demo/Checkout.java", "src/main/java/demo/Billing.java")
 	checkout := block(t, javaPage, "sh", "shop checkout")
+	query(`CREATE FUNCTION require_lock() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN
+			ASSERT EXISTS (SELECT FROM customers WHERE name = 'ann' AND xmin = pg_current_xact_id()::xid),
+				'the outbox row comes before the lock on its key';
+			RETURN NEW; END$$;
+		CREATE TRIGGER locked BEFORE INSERT ON sealmq.outbox FOR EACH ROW EXECUTE FUNCTION require_lock()`)
 	r.prints(t, "sh", checkout)
+	query("DROP FUNCTION require_lock CASCADE")
 
 	_, again, _ := strings.Cut(checkout, "\n")
 	r.fails(t, again, "DuplicateKeyException")
@@ -144,8 +151,14 @@ func (r javaReader) followOutbox(t *testing.T) {
 	equal(t, "the table of charges", query("SELECT id, cents FROM charges ORDER BY id"),
 		"order-2|250\norder-3|250\norder-4|250")
 
-	// Spring drops a message that it cannot convert from its batch. The next of its key must not overtake it.
 	listener.kill()
+	if queue == javaFIFO {
+		b := &javaBilling{javaReader: r, server: server, query: query, checkout: again, listen: "exec " + listen}
+		b.followFailures(t)
+		return
+	}
+
+	// Spring drops a message that it cannot convert from its batch. The next of its key must not overtake it.
 	query(`INSERT INTO sealmq.outbox (destination, order_key, body)
 		SELECT '` + queue + `', 'cy', convert_to(json_build_object('id', 'cy-' || n, 'cents', cents)::text, 'UTF8')
 		FROM (VALUES (1, 1), (2, 3000000000), (3, 1)) AS orders (n, cents) ORDER BY n`)
