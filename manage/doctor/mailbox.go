@@ -81,6 +81,7 @@ type Mailbox struct {
 	Scheduled  bool // some of the delayed messages were sent with a delay
 	// HasNoRedrive means that the mailbox is an SQS FIFO queue, and is known to have no redrive policy.
 	HasNoRedrive bool
+	InClockHold  bool // known only if some messages are delayed
 
 	Connections []admin.ConnectionInfo // of its receivers, the one with the most leases first
 
@@ -120,6 +121,7 @@ type explanation struct {
 // were deleted. A cause comes before its consequences.
 func Explain(m *Mailbox) []Finding {
 	e := &explanation{Mailbox: m}
+	e.explainClockHold()
 	e.explainWorkers()
 	e.explainDeliveryLimits()
 	e.explainHandedBack()

@@ -131,6 +131,7 @@ func ExplainMailbox(ctx context.Context, c *client.Client, name string) (d api.E
 	if m.Delayed > 0 {
 		first, _, err := Page(c.ScheduledMessages(ctx, client.ScheduledFilter{Mailbox: name}), 1)
 		m.Scheduled = len(first) > 0 && err == nil
+		m.InClockHold, _ = c.IsInClockHold(ctx, name)
 	}
 	if strings.HasSuffix(name, sqsgroup.FIFOSuffix) {
 		labels, err := c.UnverifiedLabels(ctx, name)
