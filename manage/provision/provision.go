@@ -131,11 +131,8 @@ func grantAll(ctx context.Context, contextFile, caDir string, services []Service
 		return err
 	}
 	defer c.Close()
-	// A cluster for development is stopped for hours all the time, and its nodes have the clock of its user.
-	if s, err := admin.New(c).Status(ctx); err == nil && (s.TimeHeld > 0 || s.TimeAhead > 0 && s.Upgraded()) {
-		if err := admin.New(c).ConfirmClock(ctx); err != nil {
-			return fmt.Errorf("confirming the time: %w", err)
-		}
+	if _, err := ConfirmJump(ctx, c); err != nil {
+		return err
 	}
 	for _, s := range services {
 		for _, r := range s.Grants {

@@ -14,7 +14,10 @@ import (
 // seconds by which the program's clock is off.
 const Variable = "CLOCK"
 
-// followClock is compiled into that program, and reads the file every 50 ms.
+// WallVariable is like [Variable], but its file moves only the wall clock, as the sleep of a laptop does.
+const WallVariable = "WALL_CLOCK"
+
+// followClock is compiled into that program, and reads the files every 50 ms.
 const followClock = `package main
 
 import (
@@ -27,6 +30,10 @@ func readClock() {
 	text, _ := os.ReadFile(os.Getenv("` + Variable + `"))
 	if seconds, err := strconv.ParseInt(string(text), 10, 64); err == nil {
 		time.SetShift(seconds)
+	}
+	text, _ = os.ReadFile(os.Getenv("` + WallVariable + `"))
+	if seconds, err := strconv.ParseInt(string(text), 10, 64); err == nil {
+		time.WallShift = seconds
 	}
 }
 
@@ -69,9 +76,9 @@ func Arguments(t *testing.T, source string, others ...string) []string {
 		files[path] = before + shifted + after + more
 	}
 	const now = "\tsec, nsec, mono := runtimeNow()\n"
-	change("time/time.go", now, now+"\tsec, mono = sec+shift/1e9, mono+shift-lowest\n", `
+	change("time/time.go", now, now+"\tsec, mono = sec+shift/1e9+WallShift, mono+shift-lowest\n", `
 // The monotonic clock does not follow into the past: below zero, the runtime ends the program.
-var shift, lowest int64
+var shift, lowest, WallShift int64
 
 func setRuntimeShift(int64)
 

@@ -151,6 +151,11 @@ func (d *dev) serve(ctx context.Context, stop func()) error {
 		return err
 	}
 	defer echo.stop()
+	stopClockWatch, err := d.startClockWatch(ctx, home.Context)
+	if err != nil {
+		return err
+	}
+	defer stopClockWatch()
 	doc, stopSidecar := d.describe(home, fresh, linked, time.Since(began)), func() {}
 	if sidecarAddress != "" {
 		var running *sidecar.Sidecar
@@ -182,6 +187,7 @@ func (d *dev) serve(ctx context.Context, stop func()) error {
 	stop()
 	stopSidecar()
 	echo.stop()
+	stopClockWatch()
 	limited, cancel := context.WithTimeout(context.WithoutCancel(ctx), node.StopWithin)
 	defer cancel()
 	return cluster.Stop(limited)
