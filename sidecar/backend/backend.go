@@ -45,7 +45,8 @@ type Config struct {
 	Metrics      prometheus.Registerer
 
 	// OutageTimeout, unless it is 0, is how long requests wait for the cluster from when an outage is noticed. Later
-	// requests fail at once, except for those that settle or extend a lease.
+	// requests fail at once, except for those that settle or extend a lease. After a freeze of the process, it
+	// counts anew.
 	OutageTimeout time.Duration
 
 	renewEvery time.Duration // tests shorten it
@@ -60,6 +61,7 @@ type Backend struct {
 	turns   turnstiles
 	owed    owedAcks
 	workers workers
+	thaws   thawWatch
 	pulls   atomic.Int64 // receives that are at the nodes
 	metrics metrics
 
@@ -105,6 +107,9 @@ func New(cfg Config) (*Backend, error) {
 	b.metrics.register(b)
 	b.background.Go(b.renewKeys)
 	b.background.Go(b.repeatAcks)
+	if cfg.OutageTimeout != 0 {
+		b.background.Go(func() { b.thaws.watchClock(b.open) })
+	}
 	return b, nil
 }
 

@@ -20,7 +20,14 @@ func (b *Backend) Timeout() time.Duration {
 	if b.cfg.OutageTimeout == 0 {
 		return b.cfg.Timeout
 	}
-	return b.cfg.timeoutFor(b.conn.Health())
+	h := b.conn.Health()
+	if h.Err == nil {
+		return b.cfg.Timeout
+	}
+	if thawedAt := b.thaws.findLastThaw(); thawedAt.After(h.Since) { // The cluster may have been there all along.
+		h.Since = thawedAt
+	}
+	return b.cfg.timeoutFor(h)
 }
 
 func (cfg *Config) timeoutFor(h client.Health) time.Duration {
