@@ -35,6 +35,10 @@ type subscription struct {
 	interrupt context.CancelFunc
 	abandoned atomic.Bool // it has stopped waiting for them
 
+	active       atomic.Int32    // see countActiveWorkers
+	inactive     <-chan struct{} // closed once no worker is active, or the call has returned
+	noteInactive context.CancelFunc
+
 	workers    sync.WaitGroup
 	terminated chan error    // the first reason to end that is not the context
 	shorter    chan struct{} // gets a signal when a lease is well below shortest
@@ -80,8 +84,15 @@ func (s *subscription) run(ctx context.Context) error {
 	if s.handleBatch != nil {
 		work = s.workBatches
 	}
+	inactive, noteInactive := context.WithCancel(context.Background())
+	s.inactive, s.noteInactive = inactive.Done(), noteInactive
+	defer noteInactive()
+	s.countActiveWorkers(int32(s.opts.concurrency))
 	for range s.opts.concurrency {
-		s.workers.Go(work)
+		s.workers.Go(func() {
+			defer s.countActiveWorkers(-1)
+			work()
+		})
 	}
 	leases := make(chan struct{})
 	var keeping sync.WaitGroup

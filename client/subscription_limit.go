@@ -12,6 +12,9 @@ import (
 // minOverrun is the least time that a handler has to return after its time limit, however short the grace period is.
 const minOverrun = time.Second
 
+// exitAllowance is the least delay of a message whose handler is left running. The process should have exited by then.
+const exitAllowance = 5 * time.Second
+
 // TimeLimit limits how long a handler may take for a message, or for a whole batch. By default, and with 0, there is no
 // limit, and a handler that hangs keeps its message. A negative d makes the call fail with [CodeConfig].
 //
@@ -19,9 +22,9 @@ const minOverrun = time.Second
 // still acknowledges its message, and [NotNow] and [NeverAgain] keep their meaning. Any other result is a failure with
 // [CodeTimeout], and the message's last error names the limit.
 //
-// If the handler is still running one [Grace] period later, its message fails, and the call stops and returns
-// [CodeTimeout]. Go cannot stop the handler, so the process should exit. That period is at least one second, and 20 s
-// for a [Client.Subscribe] without Grace.
+// If the handler is still running one [Grace] period later, the call stops and returns [CodeTimeout]. That period is at
+// least one second, and 20 s for a [Client.Subscribe] without Grace. Go cannot stop the handler, so the process should
+// exit at once. The message fails only after the other handlers have finished, and is not retried for five seconds.
 func TimeLimit(d time.Duration) SubscribeOption {
 	return subscribeFunc(func(o *subscribeOptions) { o.timeLimit = min(d, stopMost) })
 }
@@ -75,7 +78,23 @@ func (s *subscription) callLimited(ctx context.Context, handle func(context.Cont
 		"stopped because a handler was still running %v after its time limit of %v", overrun, s.opts.timeLimit)
 	stuck.Hint = "Exit the process to end the handler. Make handlers return when they are canceled"
 	s.terminate(stuck)
+	s.awaitOtherWorkers()
 	return handlerResult{err: errStillRunning, overdue: true}
+}
+
+// awaitOtherWorkers lets a worker whose handler is stuck wait until all others have ended or are stuck too. Its message
+// keeps its lease meanwhile, because the handler goes on until the process exits.
+func (s *subscription) awaitOtherWorkers() {
+	s.countActiveWorkers(-1)
+	<-s.inactive
+	s.countActiveWorkers(1)
+}
+
+// countActiveWorkers changes the number of workers that have neither ended nor a handler that is stuck.
+func (s *subscription) countActiveWorkers(change int32) {
+	if s.active.Add(change) == 0 {
+		s.noteInactive()
+	}
 }
 
 // errStillRunning stands for the result of a handler that the subscription has stopped waiting for.

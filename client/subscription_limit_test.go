@@ -158,6 +158,22 @@ func TestIgnoredTimeLimitLetsOtherHandlersFinish(t *testing.T) {
 	})
 }
 
+// The retry of a handler that hangs must not begin while its process still waits for the other handlers.
+func TestIgnoredTimeLimitKeepsTheMessageUntilTheEnd(t *testing.T) {
+	inWorkshop(t, func(w *workshop) {
+		w.send("5m", "50s", "40s")
+		stop := w.work(ignoreContext, TimeLimit(time.Minute), Concurrency(2))
+		time.Sleep(89 * time.Second)
+		if nacks := taken[*wire.Nack](w.f); len(nacks) > 0 {
+			w.Errorf("it has returned a message: %+v", nacks[0])
+		}
+		w.stopsAfter(stop, time.Second, CodeTimeout)
+		time.Sleep(exitAllowance - time.Millisecond)
+		w.expect(1, stateDelayed, 1, 1)
+		time.Sleep(5 * time.Minute)
+	})
+}
+
 // A restart must not spare a job that hangs its failure, nor cost a job within its limit one.
 func TestStopFailsOnlyOverdueJobs(t *testing.T) {
 	inWorkshop(t, func(w *workshop) {

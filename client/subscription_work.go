@@ -195,6 +195,9 @@ func (s *subscription) verdictForError(ctx context.Context, in *incoming, panick
 		s.logAndReport("a handler failed", in, in.message, err)
 	}
 	v := nackFor(err, in.message.backoffCount(), delaysOf(in.from.reader.Load().known))
+	if errors.Is(err, errStillRunning) {
+		v.delayMillis = max(v.delayMillis, uint32(exitAllowance.Milliseconds()))
+	}
 	if explicit && with.Err == nil {
 		err = nil
 	}

@@ -18,6 +18,8 @@ export class Held {
   verdict?: Verdict
   /** The nack that the program has asked for with invalid options. */
   intended?: Verdict
+  /** The least delay of a reject that names none, in ms. */
+  minBackoff = 0
   /** The signed receipt that goes with the ack. */
   receipt?: SealedReceipt
   /** Whether the node has confirmed the verdict. */

@@ -8,6 +8,8 @@ import type { Held } from './held.js'
 const MAX_LIMIT = 24 * DAY
 /** The least time that a handler has to end after its limit, however short the grace period is. */
 const MIN_OVERRUN = SECOND
+/** The least delay of a message whose handler is left running. The process should have exited by then. */
+export const EXIT_ALLOWANCE = 5 * SECOND
 
 /** Checks the option `timeLimit`. It returns nothing if there is no limit. */
 export function timeLimitOf(option: number | undefined, grace: number): TimeLimit | undefined {
@@ -18,6 +20,8 @@ export function timeLimitOf(option: number | undefined, grace: number): TimeLimi
 export class TimeLimit {
   /** The error of the worker, once a handler has ignored its limit. */
   error?: SealMQError
+  /** The messages of the handlers that have ignored their limit. */
+  readonly stuck = new Set<Held>()
   /** By `performance.now`. */
   readonly #deadlines = new WeakMap<Held, number>()
 
@@ -53,6 +57,7 @@ export class TimeLimit {
     const detail = `stopped because a handler was still running ${this.overrun}ms after its time limit of ${this.ms}ms`
     const hint = 'Exit the process to end the handler. Make handlers throw when message.signal is aborted'
     this.error ??= new SealMQError('timeout', detail, { hint })
+    this.stuck.add(held)
     throw stillRunning()
   }
 }

@@ -87,7 +87,8 @@ export class Nacks {
     only(options, ['delay', 'code', 'final', 'cause'])
     const { item } = this.held
     const history = historyOf(item)
-    const delay = this.#clampDelay(options.delay) ?? this.origin.backoff(history ? history.failures + 1 : item.attempts)
+    const backoff = Math.max(this.origin.backoff(history ? history.failures + 1 : item.attempts), this.held.minBackoff)
+    const delay = this.#clampDelay(options.delay) ?? backoff
     const code = inRange('code', options.code, 0, 0xffff_ffff)
     const verdict = nack(NACK.reject, delay, code, checkFlag('final', options.final ?? false))
     if (history && history.failures >= MANY_FAILURES && !history.lastTry && !options.final) this.#warnOfManyFailures()

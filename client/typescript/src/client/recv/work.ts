@@ -3,7 +3,7 @@ import { Aborted, asError, closed, inRange, SealMQError, usual } from '../error.
 import { Bell, ignore, sleep, within } from '../wait.js'
 import type { Held } from './held.js'
 import type { Delivered } from './inbox.js'
-import { stillRunning, type TimeLimit } from './limit.js'
+import { EXIT_ALLOWANCE, stillRunning, type TimeLimit } from './limit.js'
 import type { Message } from './message.js'
 import type { SubscribeOptions, Subscription } from './subscription.js'
 import type { TraceHandler } from './traced.js'
@@ -22,8 +22,9 @@ export interface WorkOptions extends SubscribeOptions {
   /**
    * How long a handler may take, in ms, up to 24 days. By default, and with 0 or `Infinity`, there is no limit. At the
    * limit, `message.signal` is aborted. Returning still acknowledges the message. Throwing is a failure, whose last
-   * error names the limit. If the handler still runs after `grace`, or after a second if that is longer, its message
-   * fails, and `work` stops and fails with `timeout`. The process should then exit.
+   * error names the limit. If the handler still runs after `grace`, or after a second if that is longer, `work`
+   * stops and fails with `timeout`. The process should then exit at once. The message fails only after the other
+   * handlers have finished, and is not retried for five seconds.
    */
   timeLimit?: number
   /**
@@ -121,6 +122,8 @@ export async function work<T extends Settleable>(
       if (!held.verdict) void message.ack()
     } catch (e) {
       if (limit?.error) subscription.stop(limit.error)
+      // The handler goes on until the process exits, so its message keeps its lease until the others have finished.
+      if (limit?.stuck.has(held)) return finished.ring()
       if (!gaveUp(held, e)) {
         fail(held, message, e)
       } else if (!held.lost) {
@@ -147,7 +150,7 @@ export async function work<T extends Settleable>(
   await sleep(Infinity, stopping)
 
   const deadline = performance.now() + times.grace + times.givingUp + times.verdicts
-  const idle = finished.until(() => !running.size)
+  const idle = finished.until(() => running.size === (limit?.stuck.size ?? 0))
   await within(idle, times.grace, life)
   const why = life.aborted
     ? closed()
@@ -156,6 +159,7 @@ export async function work<T extends Settleable>(
   await within(idle, times.givingUp, life)
   const hanging = running.size
   for (const [held, message] of running) {
+    held.minBackoff = EXIT_ALLOWANCE
     // Otherwise a job that hangs would outlast every restart.
     if (limit?.isOverdue(held)) fail(held, message, stillRunning())
     else held.giveUp()
