@@ -66,6 +66,7 @@ type Message struct {
 	// before the cluster's upgrade was finished.
 	Principal string
 
+	delays     failureDelays    // the backoff of its mailbox
 	counted    bool             // the node has said Failures
 	subscribed bool             // a subscription keeps the lease, even through an outage
 	stranger   bool             // the sender is not pinned
@@ -88,6 +89,10 @@ type Message struct {
 
 	steps atomic.Pointer[sync.Map] // see step.completed
 }
+
+// RetryDelay returns how long the message would wait if its handler failed now. That is its mailbox's backoff with a
+// random jitter, so two calls may differ.
+func (m *Message) RetryDelay() time.Duration { return m.delays.delayAfter(m.backoffCount()) }
 
 // backoffCount returns what the delay after a failure goes by: the failures with this one, or else the deliveries.
 func (m *Message) backoffCount() int {

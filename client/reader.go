@@ -217,7 +217,7 @@ func (r *reader) open(ctx context.Context, d *delivery, i int) (*Message, *refus
 func (r *reader) newMessage(d *delivery, item *wire.DeliverItem) *Message {
 	m := &Message{
 		ID: MessageID(item.Header.ID), Seq: item.Seq, Attempt: int(item.Attempts),
-		StoredAt: time.UnixMilli(item.StoredMillis).UTC(), c: r.c,
+		StoredAt: time.UnixMilli(item.StoredMillis).UTC(), c: r.c, delays: delaysOf(r.known),
 	}
 	if m.ordered = d.Strict(); !m.ordered {
 		m.orderHash, m.ordered = item.Header.OrderingKey()

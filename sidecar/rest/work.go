@@ -76,6 +76,8 @@ var (
 			"line."),
 		optional("worker", anyString, "With WorkerStarted, the ID of the worker."),
 		optional("message", messageType, ""),
+		optional("backoff_ms", anyInteger, "With Job, the milliseconds for which the verdict failed would delay the "+
+			"message, unless it has its own delay."),
 		optional("handle", anyString, "With JobCancelled, the handle of the job's message."),
 		optional("overdue", route.Bool, "With JobCancelled, true if the cause is the time limit."),
 		errorField,
@@ -91,6 +93,7 @@ type workEvent struct {
 	Kind    string         `json:"kind"`
 	Worker  string         `json:"worker,omitempty"`
 	Message *jobMessage    `json:"message,omitempty"`
+	Backoff int64          `json:"backoff_ms,omitempty"`
 	Handle  string         `json:"handle,omitempty"`
 	Overdue bool           `json:"overdue,omitempty"`
 	Error   *route.Problem `json:"error,omitempty"`
@@ -234,7 +237,7 @@ func eventOf(n backend.Notice) workEvent {
 	if m.Body == nil && !n.Message.IsLarge() { // In JSON, null stands for a large body.
 		m.Body = []byte{}
 	}
-	return workEvent{Kind: "Job", Message: m}
+	return workEvent{Kind: "Job", Message: m, Backoff: n.Message.RetryDelay().Milliseconds()}
 }
 
 func (s *server) finishJobs(w http.ResponseWriter, r *route.Request) error {
