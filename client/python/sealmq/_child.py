@@ -24,6 +24,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any, BinaryIO
 
+from ._clock import read_clock
 from ._errors import ConfigError, SealMQError, UnavailableError, make_closed_error, make_config_error
 from ._forks import keep_from_forks
 from ._program import explain_start_failure
@@ -146,8 +147,8 @@ class _Home:
 
     def await_repair(self) -> None:
         """Give the child time to replace a socket that was deleted. Only that child has the learned pins."""
-        deadline = time.monotonic() + _REPAIR_SECONDS
-        while _is_missing(self.socket) and time.monotonic() < deadline:
+        deadline = read_clock() + _REPAIR_SECONDS
+        while _is_missing(self.socket) and read_clock() < deadline:
             time.sleep(0.02)
 
     def leave(self) -> None:
@@ -162,8 +163,8 @@ class _Home:
         if not was_last:
             return
         # The child removes the directory as its last step, unless it has died.
-        deadline = time.monotonic() + _EXIT_SECONDS
-        while _is_locked(self.directory) and time.monotonic() < deadline:
+        deadline = read_clock() + _EXIT_SECONDS
+        while _is_locked(self.directory) and read_clock() < deadline:
             time.sleep(0.002)
         shutil.rmtree(self.directory, ignore_errors=True)
 

@@ -10,6 +10,7 @@ from datetime import datetime
 from typing import TYPE_CHECKING, BinaryIO, NoReturn
 
 from . import _calls, _jobs
+from ._clock import read_clock
 from ._endpoint import choose_endpoint
 from ._errors import SealMQError, make_closed_error
 from ._help import list_options
@@ -30,6 +31,7 @@ from ._options import (
     to_bytes,
     to_seconds,
 )
+from ._owner import BACKSTOP_AFTER, Owner, admitting_call
 from ._settings import MailboxSettings
 from ._tracing import make_tracer
 from ._transport import Transport
@@ -190,6 +192,7 @@ class Client:
         handler: Callable[[Message], object],
         *,
         stop: StopEvent | None = None,
+        own_process: bool = False,
         **options: Unpack[WorkOptions],
     ) -> None:
         """Call a handler in a pool of threads, for each message of a mailbox or a pattern.
@@ -203,33 +206,44 @@ class Client:
         its database transaction in every case.
 
         After `time_limit`, `message.cancelled` is true, and an exception is a failure whose last error names the limit.
-        Python cannot interrupt a thread. If the handler still runs after `grace`, its message fails, and the worker
-        stops and raises an error with the code `timeout`. The process should then exit.
+        Python cannot interrupt a thread, so use `own_process`. Without it, a handler that still runs after `grace`
+        fails its message, and the worker stops and raises an error with the code `timeout`. Let the process exit.
 
         The worker continues through outages. It stops gracefully when `stop` is set or the client is closed, and in the
         main thread at SIGTERM and Ctrl-C. After Ctrl-C, it raises KeyboardInterrupt.
+
+        Args:
+            own_process: The process exists for this call, and something restarts it. A job that reaches `time_limit`
+                then always fails: the other jobs get `grace`, and the process and its descendants end, with the exit
+                code 1. SIGTERM stops the worker even if it has a handler, which runs afterwards.
         """
-        self.work_all({mailbox: handler}, stop=stop, **options)
+        self.work_all({mailbox: handler}, stop=stop, own_process=own_process, **options)
 
     def work_all(
         self,
         handlers: Mapping[str, Callable[[Message], object] | Handler],
         *,
         stop: StopEvent | None = None,
+        own_process: bool = False,
         **options: Unpack[WorkOptions],
     ) -> None:
         """Like `work`, with a worker for each mailbox or pattern. A stop, or the end of one worker, stops them all.
 
         The options apply to each worker. To give one its own, pass `Handler(function, concurrency=2)`.
         """
-        workers = [Worker(self._transport, self._tracer, plan) for plan in _jobs.plan_all(handlers, options)]
+        with _jobs.reporting_ending(), admitting_call(own_process):
+            plans = _jobs.plan_all(handlers, options, BACKSTOP_AFTER if own_process else None)
+            self._run_workers(plans, stop, Owner(self._transport.endpoint, plans) if own_process else None)
+
+    def _run_workers(self, plans: list[_jobs.WorkPlan], stop: StopEvent | None, owner: Owner | None) -> None:
+        workers = [Worker(self._transport, self._tracer, plan, owner) for plan in plans]
         self._workers.update(dict.fromkeys(workers, os.getpid()))
         try:
             if self._is_closing:
                 for worker in workers:
                     worker.has_ended.set()
                 raise make_closed_error()
-            run_workers(workers, stop)
+            run_workers(workers, stop, owner)
         finally:
             for worker in workers:
                 worker.flask.close()
@@ -244,10 +258,10 @@ class Client:
             max_messages: How many messages to return at most, up to 100.
             wait: How long to wait for the first. The list is empty if none arrives.
         """
-        deadline = time.monotonic() + to_seconds("wait", wait)
+        deadline = read_clock() + to_seconds("wait", wait)
         while True:
-            found = self._transport.perform(_calls.receive(mailbox, max_messages, deadline - time.monotonic(), options))
-            if found or time.monotonic() >= deadline:
+            found = self._transport.perform(_calls.receive(mailbox, max_messages, deadline - read_clock(), options))
+            if found or read_clock() >= deadline:
                 return [Message(document, self._transport, self._tracer) for document in found]
 
     def ack(self, *messages: Message | str) -> None:

@@ -11,14 +11,14 @@ import json
 import logging
 import math
 import threading
-import time
 import traceback
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from typing import Any
 
 from ._calls import Call, build_mailbox_path, clamp_delay, make_json_call, shorten_reason
+from ._clock import read_clock
 from ._errors import (
     NeverAgain,
     NotNow,
@@ -54,6 +54,14 @@ _REPORT_EVERY = 10.0
 
 
 @dataclass(frozen=True)
+class OwnTimes:
+    """The times that the caller has asked for. A worker that owns its process keeps them itself."""
+
+    time_limit: float
+    grace: float
+
+
+@dataclass(frozen=True)
 class WorkPlan:
     """The checked options of a worker."""
 
@@ -67,18 +75,31 @@ class WorkPlan:
     """Infinite if there is none. The sidecar enforces it, except for the jobs of a stream that has broken."""
     overrun: float
     """How long a handler may go on after its time limit."""
+    own_times: OwnTimes
 
 
-def plan_all(handlers: Mapping[str, Callable[[Any], object] | Handler], defaults: WorkOptions) -> list[WorkPlan]:
+def plan_all(
+    handlers: Mapping[str, Callable[[Any], object] | Handler], defaults: WorkOptions, backstop_after: float | None
+) -> list[WorkPlan]:
+    """With `backstop_after`, the sidecar steps in only so long after the longest grace period."""
     if not isinstance(handlers, Mapping) or not handlers:
         raise TypeError("handlers must be a dict with a handler for each mailbox, and must not be empty")
     check_names(defaults, WorkOptions)
-    plans = []
+    workers = []
     for mailbox, given in handlers.items():
         handler = given if isinstance(given, Handler) else Handler(given)
         own: Any = {name: value for name, value in handler.options.items() if value is not None}
-        plans.append(_plan_work(mailbox, handler.function, defaults | own))
-    return plans
+        workers.append((mailbox, handler.function, defaults | own))
+    backstop = None
+    if backstop_after is not None:
+        backstop = max(_read_times(options).grace for _, _, options in workers) + backstop_after
+    return [_plan_work(*worker, backstop) for worker in workers]
+
+
+def _read_times(options: WorkOptions) -> OwnTimes:
+    limit, grace = options.get("time_limit"), options.get("grace")
+    limit_seconds = 0 if limit is None else to_seconds("time_limit", limit)
+    return OwnTimes(limit_seconds or math.inf, _DEFAULT_GRACE if grace is None else to_seconds("grace", grace))
 
 
 def _is_function(value: object) -> bool:
@@ -86,23 +107,29 @@ def _is_function(value: object) -> bool:
     return callable(value) and not inspect.isgeneratorfunction(value) and not inspect.isasyncgenfunction(value)
 
 
-def _plan_work(mailbox: str, handler: Callable[[Any], object], options: WorkOptions) -> WorkPlan:
+def _plan_work(
+    mailbox: str, handler: Callable[[Any], object], options: WorkOptions, backstop: float | None
+) -> WorkPlan:
     if not _is_function(handler):
         raise TypeError("the handler must be a function that takes a message, and not a generator")
     around = options.pop("around", None)
     if around is not None and not _is_function(around):
         raise TypeError("around must be a function that returns a context manager: decorate it with @contextmanager")
-    concurrency, grace = options.get("concurrency"), options.get("grace")
+    concurrency = options.get("concurrency")
     if concurrency is not None and not (isinstance(concurrency, int) and 1 <= concurrency <= 1000):
         raise make_argument_error("concurrency must be an integer from 1 to 1000")
+    own_times = _read_times(options)
+    if backstop is not None:
+        options["grace"] = backstop
+        options["time_limit"] = own_times.time_limit + backstop if own_times.time_limit < math.inf else None
     path = build_mailbox_path(mailbox, "/work", **options)
     start = Call("POST", path, lambda _: None, repeatable=True, harmless=True)
-    grace_seconds = _DEFAULT_GRACE if grace is None else to_seconds("grace", grace)
-    limit = options.get("time_limit")
-    limit_seconds = 0 if limit is None else to_seconds("time_limit", limit)
-    overrun = max(grace_seconds, _MIN_OVERRUN)
-    stop_within = grace_seconds + _AFTER_GRACE
-    return WorkPlan(mailbox, handler, around, start, concurrency or 1, stop_within, limit_seconds or math.inf, overrun)
+    times = _read_times(options)
+    overrun = max(times.grace, _MIN_OVERRUN)
+    stop_within = times.grace + _AFTER_GRACE
+    return WorkPlan(
+        mailbox, handler, around, start, concurrency or 1, stop_within, times.time_limit, overrun, own_times
+    )
 
 
 def finish_jobs(worker: str, results: Sequence[Document]) -> Call[None]:
@@ -132,15 +159,15 @@ class Pulse:
         self._first_refusal = math.inf
 
     def note_request(self) -> None:
-        self.due = time.monotonic() + BEAT_EVERY if self._is_supported else math.inf
+        self.due = read_clock() + BEAT_EVERY if self._is_supported else math.inf
 
     def outlasts(self, error: SealMQError) -> bool:
         """Report whether the stream may stay open after a request for its worker has failed."""
         if error.code != "lease_lost":
             return False
         # The last line of the stream is on its way, unless the request has reached another sidecar.
-        self._first_refusal = min(self._first_refusal, time.monotonic())
-        return time.monotonic() - self._first_refusal < BEAT_EVERY
+        self._first_refusal = min(self._first_refusal, read_clock())
+        return read_clock() - self._first_refusal < BEAT_EVERY
 
     def outlasts_heartbeat(self, error: SealMQError) -> bool:
         """Like `outlasts`, for a heartbeat. It can wait for the next one, and a sidecar of 0.5.0 takes none."""
@@ -184,7 +211,11 @@ def make_stuck_error(plan: WorkPlan) -> SealMQError:
     detail = (
         f"stopped because a handler was still running {plan.overrun:g}s after its time limit of {plan.time_limit:g}s"
     )
-    return UnavailableError("timeout", detail, "Exit the process to end the handler")
+    return UnavailableError("timeout", detail, "Exit the process to end the handler, or pass own_process=True")
+
+
+def note_backoff(message: Delivery, event: Document) -> None:
+    message._backoff = event.get("backoff_ms", 0) / 1000
 
 
 def cancel_job(message: Delivery, event: Document) -> None:
@@ -232,10 +263,10 @@ class Judge:
             return
         # Nobody has chosen where the log goes, so it gets no name and no text that may be confidential.
         with self._lock:
-            if time.monotonic() < self._next_report:
+            if read_clock() < self._next_report:
                 self._unreported += 1
                 return
-            self._next_report = time.monotonic() + _REPORT_EVERY
+            self._next_report = read_clock() + _REPORT_EVERY
             unreported, self._unreported = self._unreported, 0
         more = f" ({unreported} more have failed since the last report)" if unreported else ""
         stack = "".join(traceback.format_tb(error.__traceback__)).rstrip()
@@ -254,6 +285,35 @@ def _describe(error: BaseException) -> str:
     if isinstance(error, NeverAgain) and text:
         return text
     return f"{type(error).__name__}: {text}" if text else type(error).__name__
+
+
+@contextmanager
+def reporting_ending() -> Iterator[None]:
+    """Log the error that ends a call of work. Nobody may be waiting for its thread or its task."""
+    try:
+        yield
+    except Exception as error:
+        report_ending(error)
+        raise
+
+
+def raise_first(errors: Sequence[BaseException]) -> None:
+    """Raise the first of the errors that have ended the workers of a call, and log the others."""
+    for error in errors[1:]:
+        report_ending(error)
+    if errors:
+        raise errors[0]
+
+
+def report_ending(error: BaseException) -> None:
+    if not isinstance(error, Exception):  # Ctrl-C is no error, and SystemExit was logged as the failure of its job.
+        return
+    if _log.hasHandlers():
+        _log.error("an error ends a worker: %s", _describe(error))
+    else:  # As with a failure, the text may have a name.
+        _log.error(
+            "sealmq: an error ends a worker: %s", error.code if isinstance(error, SealMQError) else type(error).__name__
+        )
 
 
 def report_interruption(error: SealMQError, failures: int) -> None:

@@ -271,7 +271,8 @@ class Delivery(Contents):
 
     _cancelled = False
     _is_overdue = False  # The cause of the cancellation is the time limit.
-    _deadline = math.inf  # The end of its time limit, by time.monotonic.
+    _deadline = math.inf  # The end of its time limit, by read_clock.
+    _backoff = 0.0  # The seconds for which a failure would delay it, if the sidecar says so.
     _has_failed_nack = False  # A worker must not acknowledge the message then.
 
     def __init__(self, document: Document) -> None:

@@ -1,17 +1,44 @@
 """Turns SIGTERM and Ctrl-C into a graceful stop of the main thread's workers."""
 
+import logging
 import os
 import signal
+import sys
 import threading
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from types import FrameType
 from typing import Any
+
+_log = logging.getLogger("sealmq")
 
 _DEFAULTS: dict[signal.Signals, Any] = {signal.SIGTERM: signal.SIG_DFL, signal.SIGINT: signal.default_int_handler}
 
 # With asyncio, the main thread can have several workers.
 _stops: set[Callable[[], object]] = set()
 _was_interrupted = False
+_has_warned = False
+
+
+class _Claim:
+    """SIGTERM stops the workers in place of an earlier handler, which gets the signal afterwards."""
+
+    def __init__(self) -> None:
+        self.is_owed = False
+        self.is_due = False
+        self.is_paid = threading.Event()
+        self.earlier = signal.getsignal(signal.SIGTERM)
+
+    def handle_signal(self, number: int, frame: FrameType | None) -> None:
+        self.is_owed = True
+        if self.is_due:
+            with suppress(BaseException):  # The process is exiting with an error, and SystemExit must not change that.
+                release_sigterm()
+        else:
+            _handle_signal(number, frame)
+
+
+_claim: _Claim | None = None
 
 
 @contextmanager
@@ -35,8 +62,59 @@ def stopping_at_signals(stop: Callable[[], object]) -> Iterator[None]:
                 raise KeyboardInterrupt
 
 
+def warn_of_foreign_handler() -> None:
+    """Warn once if SIGTERM will not stop a worker of the main thread."""
+    global _has_warned
+    if _has_warned or threading.current_thread() is not threading.main_thread():
+        return
+    handler = signal.getsignal(signal.SIGTERM)
+    if handler not in (signal.SIG_DFL, signal.SIG_IGN, _handle_signal):
+        _has_warned = True
+        _log.warning(
+            "SIGTERM will not stop the worker gracefully, because %s handles it: "
+            "pass own_process=True to work, or an event as stop that the application sets",
+            getattr(handler, "__module__", None) or "other code",
+        )
+
+
+def claim_sigterm() -> None:
+    """Let SIGTERM stop the workers of `stopping_at_signals`, whatever handler it has."""
+    global _claim
+    _claim = _Claim()
+    signal.signal(signal.SIGTERM, _claim.handle_signal)
+
+
+def release_sigterm() -> None:
+    """Give SIGTERM back to its earlier handler, and call that if the signal has come."""
+    claim = _drop_claim()
+    if claim and claim.is_owed:
+        try:
+            if callable(claim.earlier):
+                claim.earlier(signal.SIGTERM, sys._getframe())
+        finally:
+            claim.is_paid.set()
+
+
+def pass_sigterm_on(within: float) -> None:
+    """Have the main thread call `release_sigterm`, and wait for that. This is for another thread."""
+    claim, main = _claim, threading.main_thread().ident
+    if claim and claim.is_owed and main:
+        claim.is_due = True
+        signal.pthread_kill(main, signal.SIGTERM)
+        claim.is_paid.wait(within)
+
+
+def _drop_claim() -> _Claim | None:
+    global _claim
+    claim, _claim = _claim, None
+    if claim and signal.getsignal(signal.SIGTERM) == claim.handle_signal:
+        signal.signal(signal.SIGTERM, claim.earlier or signal.SIG_DFL)  # Python cannot restore a handler of C code.
+    return claim
+
+
 def _reset() -> None:
     global _was_interrupted
+    _drop_claim()
     _stops.clear()
     _was_interrupted = False
     for number in _DEFAULTS:

@@ -15,6 +15,7 @@ from urllib3.connection import HTTPConnection
 from urllib3.exceptions import ConnectTimeoutError, HTTPError, NewConnectionError, ReadTimeoutError
 
 from ._calls import Call, read_failure
+from ._clock import read_clock
 from ._endpoint import REPEAT_AFTER, REUSE_WITHIN, Endpoint, explain_broken, explain_unreachable, keep_doubt, may_repeat
 from ._errors import SealMQError, make_closed_error
 from ._upload import Upload
@@ -36,11 +37,11 @@ class _Connection(HTTPConnection):
 
     @property
     def is_connected(self) -> bool:
-        return time.monotonic() - self._answered_at < REUSE_WITHIN and super().is_connected
+        return read_clock() - self._answered_at < REUSE_WITHIN and super().is_connected
 
     def getresponse(self) -> Any:
         answer = super().getresponse()
-        self._answered_at = time.monotonic()
+        self._answered_at = read_clock()
         return answer
 
     def connect(self) -> None:

@@ -13,7 +13,6 @@ import math
 import queue
 import socket
 import threading
-import time
 from collections.abc import Callable, Sequence
 from contextlib import nullcontext, suppress
 from typing import Protocol
@@ -22,12 +21,14 @@ from urllib3 import HTTPResponse
 from urllib3.exceptions import HTTPError
 
 from . import _calls, _jobs
+from ._clock import read_clock
 from ._errors import SealMQError
 from ._forks import keep_from_forks
 from ._message import Message
-from ._models import Document
+from ._models import Delivery, Document
+from ._owner import Owner
 from ._scopes import FlaskScope, Hook, MisuseError
-from ._signals import stopping_at_signals
+from ._signals import stopping_at_signals, warn_of_foreign_handler
 from ._tracing import Tracer
 from ._transport import Transport
 
@@ -62,14 +63,16 @@ class _Stream:
                 self.socket.shutdown(socket.SHUT_RDWR)
 
 
-def run_workers(workers: Sequence[Worker], stop: StopEvent | None) -> None:
+def run_workers(workers: Sequence[Worker], stop: StopEvent | None, owner: Owner | None) -> None:
     """Work until a stop or the end of one worker, and raise what has ended the first."""
 
     def stop_all() -> None:
         for worker in workers:
             worker.stop()
 
-    with stopping_at_signals(stop_all):
+    if stop is None and owner is None:
+        warn_of_foreign_handler()
+    with stopping_at_signals(stop_all), owner.watching(workers) if owner else nullcontext():
         if stop is not None and stop.is_set():
             stop_all()
         try:
@@ -85,9 +88,7 @@ def run_workers(workers: Sequence[Worker], stop: StopEvent | None) -> None:
                 for worker in workers:
                     worker.abort()
             raise
-    failed = [worker for worker in workers if worker.raised]
-    if failed:
-        raise min(failed, key=lambda worker: worker.raised_at).raised  # type: ignore[misc]
+        _jobs.raise_first([worker.raised for worker in sorted(workers, key=lambda w: w.raised_at) if worker.raised])
 
 
 def await_workers(workers: Sequence[Worker], stop: StopEvent | None = None) -> None:
@@ -100,7 +101,8 @@ def await_workers(workers: Sequence[Worker], stop: StopEvent | None = None) -> N
 
 
 class Worker:
-    def __init__(self, transport: Transport, tracer: Tracer, plan: _jobs.WorkPlan) -> None:
+    def __init__(self, transport: Transport, tracer: Tracer, plan: _jobs.WorkPlan, owner: Owner | None) -> None:
+        self._owner = owner
         self._transport = transport
         self._tracer = tracer
         self._plan = plan
@@ -124,7 +126,7 @@ class Worker:
         """Report whether the worker has ended, or is late. The supervisor may be waiting for a frozen sidecar."""
         if self.has_ended.is_set():
             return True
-        if self._stop_by is not None and time.monotonic() >= self._stop_by:
+        if self._stop_by is not None and read_clock() >= self._stop_by:
             self._end_with(_jobs.make_late_error())
             self.abort()
             return True
@@ -134,18 +136,24 @@ class Worker:
 
     def _has_stuck_orphan(self) -> bool:
         """Whether a job whose stream has ended ignores its time limit. No sidecar watches such a job."""
-        due = time.monotonic() - self._plan.overrun
+        due = read_clock() - self._plan.overrun
         ended = [stream for stream in self._streams if stream.has_ended]
         return any(message._deadline < due for stream in ended for message in list(stream.running.values()))
 
     def stop(self) -> None:
         """Begin a graceful stop. It takes no lock, so a signal handler can call it."""
         if self._stop_by is None:
-            self._stop_by = time.monotonic() + self._plan.stop_within
+            self._stop_by = read_clock() + self._plan.stop_within
             self._results.put(None)
 
     def is_stopping(self) -> bool:
         return self._stop_by is not None
+
+    def request_stop(self) -> None:
+        self.stop()
+
+    def request_cancellation(self, message: Delivery) -> None:
+        message._cancelled = True
 
     def is_own_thread(self) -> bool:
         return threading.current_thread() in self._threads
@@ -171,14 +179,14 @@ class Worker:
     def _follow_streams(self) -> None:
         failures = 0
         while self._stop_by is None:
-            began = time.monotonic()
+            began = read_clock()
             try:
                 self._follow_stream()
             except SealMQError as error:
                 is_late = self._stop_by is not None and error.code == "timeout"
                 if is_late or not error.retryable:
                     raise
-                failures = 0 if time.monotonic() - began > 10 else failures
+                failures = 0 if read_clock() - began > 10 else failures
                 _jobs.report_interruption(error, failures)
                 self._pause(_jobs.choose_pause(failures))
                 failures += 1
@@ -186,8 +194,8 @@ class Worker:
             self._settle_orphans(self._take_results(self._stop_by))
 
     def _pause(self, seconds: float) -> None:
-        until = time.monotonic() + seconds
-        while self._stop_by is None and time.monotonic() < until:
+        until = read_clock() + seconds
+        while self._stop_by is None and read_clock() < until:
             self._settle_orphans(self._take_results(until))
 
     def _follow_stream(self) -> None:
@@ -218,7 +226,7 @@ class Worker:
                 if results:
                     stream.pulse.note_request()
                     self._transport.perform(_jobs.finish_jobs(stream.worker_id, results))
-                elif time.monotonic() >= stream.pulse.due:
+                elif read_clock() >= stream.pulse.due:
                     self._send_heartbeat(stream)
                 taken = [(source, result) for source, result in taken if source is not stream]
             except SealMQError as error:
@@ -237,11 +245,11 @@ class Worker:
 
     def _take_results(self, until: float | None) -> list[tuple[_Stream, Document]]:
         """Wait for results or a wake-up. Raise an error if the worker should have stopped by now."""
-        if self._stop_by is not None and time.monotonic() >= self._stop_by:
+        if self._stop_by is not None and read_clock() >= self._stop_by:
             raise _jobs.make_late_error()
         taken = []
         with suppress(queue.Empty):
-            item = self._results.get(timeout=None if until is None else max(until - time.monotonic(), 0))
+            item = self._results.get(timeout=None if until is None else max(until - read_clock(), 0))
             while True:
                 if item:
                     taken.append(item)
@@ -277,6 +285,7 @@ class Worker:
     def _follow_event(self, stream: _Stream, event: Document) -> None:
         if event["kind"] == "Job":
             message = Message(event["message"], self._transport, self._tracer)
+            _jobs.note_backoff(message, event)
             stream.running[message.handle] = message
             self._jobs.put((stream, message))
         elif event["kind"] == "JobCancelled":
@@ -295,12 +304,16 @@ class Worker:
         for stream, message in iter(self._jobs.get, None):
             result = _jobs.make_interrupted_result(message)
             if not message.cancelled:
+                if self._owner:
+                    self._owner.begin_job(message, self, self._plan.own_times, threading.get_ident())
                 result = self._context.copy().run(self._run_job, message)
+                if self._owner and not self._owner.end_job(message, result):
+                    continue
             message._deadline = math.inf
             self._results.put((stream, result))
 
     def _run_job(self, message: Message) -> Document:
-        message._deadline = time.monotonic() + self._plan.time_limit
+        message._deadline = read_clock() + self._plan.time_limit
         around = self._plan.around
         try:
             with (
@@ -319,7 +332,7 @@ class Worker:
 
     def _end_with(self, error: BaseException) -> None:
         if self.raised is None:
-            self.raised, self.raised_at = error, time.monotonic()
+            self.raised, self.raised_at = error, read_clock()
         self.stop()
 
 

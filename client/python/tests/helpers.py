@@ -153,7 +153,7 @@ class Program(subprocess.Popen):
     """A process in its own group, whose output is read line by line."""
 
     def __init__(self, command, **options):
-        super().__init__(command, stdout=subprocess.PIPE, text=True, start_new_session=True, **options)
+        super().__init__(command, stdout=subprocess.PIPE, text=True, **{"start_new_session": True} | options)
         self.lines = queue.SimpleQueue()
         threading.Thread(target=lambda: [self.lines.put(line.strip()) for line in self.stdout], daemon=True).start()
 

@@ -1,5 +1,6 @@
 """Processes that are frozen or broken, a directory that is deleted, and a cluster that is down."""
 
+import asyncio
 import contextlib
 import io
 import os
@@ -8,6 +9,7 @@ import shutil
 import signal
 import subprocess
 import sys
+import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -17,6 +19,7 @@ from helpers import PATIENCE, Blocking, eventually, find_sidecars, freeze, is_em
 
 import sealmq
 import sealmq.aio
+from sealmq.testing import Cluster
 
 
 def receive_all(mq, mailbox, count):
@@ -279,3 +282,77 @@ def test_the_test_cluster_ends_with_a_test_that_is_killed(programs):
     assert (program.read(), count_nodes()) == ("up", 1)
     program.kill()
     eventually(lambda: count_nodes() == 0 and os.listdir(programs.runtime_dir) == [])
+
+
+def test_a_frozen_start_is_no_outage(connect, programs):
+    with Cluster() as cluster:
+        cluster.connect("billing", owns=["billing.>"]).ensure_mailbox("billing.orders")
+        path = cluster.add_service("billing")
+        nodes = int(subprocess.check_output(["pgrep", "-P", str(os.getpid()), "-f", f"dev --data {path.parent}/"]))
+        freeze(nodes)  # The child must not connect before it is frozen.
+        with connect(path, outage_timeout=5, runtime_dir=programs.runtime_dir) as mq, ThreadPoolExecutor(1) as pool:
+            (child,) = find_sidecars(programs.runtime_dir)
+            freeze(child)
+            sending = pool.submit(mq.send, "billing.orders", b"")
+            time.sleep(6)
+            os.kill(child, signal.SIGCONT)
+            time.sleep(0.3)
+            os.kill(nodes, signal.SIGCONT)
+            sending.result(PATIENCE)
+
+
+@pytest.mark.parametrize("client", ["sealmq", "sealmq.aio"])
+def test_a_receive_ends_under_a_frozen_clock(programs, client):
+    program = programs.start(
+        f"""
+        time.monotonic = lambda now=time.monotonic(): now  # freezegun does this.
+        import sealmq.aio
+        found = {client}.connect().receive(BOX, wait=1)
+        print(found if isinstance(found, list) else asyncio.run(found))
+        """
+    )
+    assert program.read() == "[]"
+
+
+def test_a_worker_finds_its_new_child_under_a_frozen_clock(programs, owner, box):
+    owner.send(box, "first")
+    program = programs.start(
+        """
+        time.monotonic = lambda now=time.monotonic(): now
+        sealmq.connect().work(BOX, lambda m: print(m.text()))
+        """
+    )
+    assert program.read() == "first"
+    eventually(lambda: is_empty(owner, box))
+    kill_sidecar(programs.runtime_dir)
+    owner.send(box, "second")
+    assert program.read() == "second"
+
+
+def test_asyncio_starts_and_closes_while_the_thread_pool_is_full(billing_file, box):
+    async def use_client():
+        async with sealmq.aio.connect(billing_file) as mq:
+            await mq.send(box, b"")
+
+    async def main():
+        loop, go_on = asyncio.get_running_loop(), threading.Event()
+        loop.set_default_executor(ThreadPoolExecutor(1))
+        loop.run_in_executor(None, go_on.wait)
+        using = asyncio.ensure_future(use_client())
+        done, _ = await asyncio.wait([using], timeout=PATIENCE)
+        go_on.set()
+        await using
+        assert done
+
+    asyncio.run(main())
+
+
+def test_the_error_of_a_worker_in_a_task_is_logged(billing_file, box, caplog):
+    async def main():
+        async with sealmq.aio.connect(billing_file) as mq:
+            task = asyncio.ensure_future(mq.work(box + ".missing", print))
+            await asyncio.wait([task])
+            assert [r.levelname for r in caplog.records if "not_found" in r.getMessage()] == ["ERROR"]
+            assert task.exception().code == "not_found"
+
+    asyncio.run(main())

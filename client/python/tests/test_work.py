@@ -325,7 +325,7 @@ def test_a_handler_that_ignores_its_time_limit_ends_the_worker(billing, box, cap
         billing.work(box, ignoring_cancellation(billing, threading.Event(), go_on), time_limit=0.5, grace=0)
     go_on.set()
     assert (caught.value.code, caught.value.retryable) == ("timeout", False)
-    assert not [record for record in caplog.records if record.name == "sealmq"]  # It has not connected again.
+    assert [r.levelname for r in caplog.records if r.name == "sealmq"] == ["ERROR"]  # It has not connected again.
     assert ["500ms" in m.last_error for m in billing.dead_letters(box)] == [True]
 
 

@@ -5,12 +5,12 @@ from __future__ import annotations
 import asyncio
 import inspect
 import os
-import time
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Iterable, Mapping
 from datetime import datetime
 from typing import TYPE_CHECKING, NoReturn
 
 from .. import _calls, _client, _jobs
+from .._clock import read_clock
 from .._endpoint import choose_endpoint
 from .._errors import SealMQError, make_closed_error
 from .._help import describe_like, list_options
@@ -30,6 +30,7 @@ from .._options import (
     to_bytes,
     to_seconds,
 )
+from .._owner import BACKSTOP_AFTER, Owner, admitting_call
 from .._settings import MailboxSettings
 from .._tracing import make_tracer
 from .._upload import Stream, Upload
@@ -161,30 +162,40 @@ class Client:
         handler: Callable[[Message], Awaitable[object]],
         *,
         stop: asyncio.Event | None = None,
+        own_process: bool = False,
         **options: Unpack[WorkOptions],
     ) -> None:
         """Run a task with the handler for each message. Cancelling the call stops the worker gracefully too.
 
         A handler is cancelled at its `time_limit`, when its lease is lost, or when the grace period is over. Its
         result counts as in `sealmq.Client.work`. The worker also stops when the event `stop` is set.
+
+        Args:
+            own_process: As in `sealmq.Client.work`. Without it, a thread that a cancelled handler has awaited goes on.
         """
-        await self.work_all({mailbox: handler}, stop=stop, **options)
+        await self.work_all({mailbox: handler}, stop=stop, own_process=own_process, **options)
 
     async def work_all(
         self,
         handlers: Mapping[str, Callable[[Message], Awaitable[object]] | Handler],
         *,
         stop: asyncio.Event | None = None,
+        own_process: bool = False,
         **options: Unpack[WorkOptions],
     ) -> None:
+        with _jobs.reporting_ending(), admitting_call(own_process):
+            plans = _jobs.plan_all(handlers, options, BACKSTOP_AFTER if own_process else None)
+            await self._run_workers(plans, stop, Owner(self._transport.endpoint, plans) if own_process else None)
+
+    async def _run_workers(self, plans: list[_jobs.WorkPlan], stop: asyncio.Event | None, owner: Owner | None) -> None:
         if stop is not None and not inspect.iscoroutinefunction(stop.wait):
             raise TypeError("stop must be an asyncio.Event")
         if self._is_closing:
             raise make_closed_error()
-        workers = [Worker(self._transport, self._tracer, plan) for plan in _jobs.plan_all(handlers, options)]
+        workers = [Worker(self._transport, self._tracer, plan, owner) for plan in plans]
         self._workers.update(dict.fromkeys(workers, os.getpid()))
         try:
-            await run_workers(workers, stop)
+            await run_workers(workers, stop, owner)
         finally:
             for worker in workers:
                 worker.flask.close()
@@ -193,11 +204,11 @@ class Client:
     async def receive(
         self, mailbox: str, *, max_messages: int = 1, wait: Duration = 0, **options: Unpack[ReceiveOptions]
     ) -> list[Message]:
-        deadline = time.monotonic() + to_seconds("wait", wait)
+        deadline = read_clock() + to_seconds("wait", wait)
         while True:
-            call = _calls.receive(mailbox, max_messages, deadline - time.monotonic(), options)
+            call = _calls.receive(mailbox, max_messages, deadline - read_clock(), options)
             found = await self._transport.perform(call)
-            if found or time.monotonic() >= deadline:
+            if found or read_clock() >= deadline:
                 return [Message(document, self._transport, self._tracer) for document in found]
 
     async def ack(self, *messages: Message | str) -> None:

@@ -6,7 +6,8 @@ import asyncio
 import io
 import os
 import ssl
-from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Iterator
+from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from typing import Any, TypeVar
 
@@ -46,7 +47,7 @@ class Transport:
     async def start_child(self) -> str | None:
         """Start the child, if there is one and it is not running. Return the path of its socket."""
         child = self.endpoint.child
-        return await asyncio.to_thread(child.ensure_running) if child else None
+        return await _call_in_own_thread(child.ensure_running) if child else None
 
     async def _get_session(self) -> aiohttp.ClientSession:
         child = self.endpoint.child
@@ -178,7 +179,7 @@ class Transport:
         self._closed = True
         await self._close_sessions(asyncio.get_running_loop())
         if self.endpoint.child:
-            await asyncio.to_thread(self.endpoint.child.close)
+            await _call_in_own_thread(self.endpoint.child.close)
 
     async def _close_sessions(self, ending: asyncio.AbstractEventLoop | None) -> None:
         """Close this process's sessions of one event loop, and of all that have ended."""
@@ -187,6 +188,15 @@ class Transport:
                 self._sessions.pop((pid, loop, path), None)
                 self._places.pop(session, None)
                 await session.close()
+
+
+async def _call_in_own_thread(function: Callable[[], T]) -> T:
+    """Like `asyncio.to_thread`, whose pool may be full of the application's calls that hang."""
+    pool = ThreadPoolExecutor(1, "sealmq-child")
+    try:
+        return await asyncio.get_running_loop().run_in_executor(pool, function)
+    finally:
+        pool.shutdown(wait=False)
 
 
 class _WriteWatch:

@@ -12,18 +12,19 @@ import json
 import logging
 import math
 import socket
-import time
 from collections.abc import Awaitable, Sequence
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 
 import aiohttp
 
 from .. import _calls, _jobs
+from .._clock import read_clock
 from .._errors import SealMQError
 from .._forks import keep_from_forks
-from .._models import Document
+from .._models import Delivery, Document
+from .._owner import Owner
 from .._scopes import FlaskScope, Hook
-from .._signals import stopping_at_signals
+from .._signals import stopping_at_signals, warn_of_foreign_handler
 from .._tracing import Tracer
 from ._message import Message
 from ._shield import shield_from_anyio
@@ -58,7 +59,7 @@ class _Stream:
         """Wait for news, or until a heartbeat is due."""
         if not self._has_timer and not self.has_ended and self.pulse.due < math.inf:
             self._has_timer = True  # Results put the heartbeat off, but a timer for each of them would be costly.
-            asyncio.get_running_loop().call_later(self.pulse.due - time.monotonic(), self._end_timer)
+            asyncio.get_running_loop().call_later(self.pulse.due - read_clock(), self._end_timer)
         await self.has_news.wait()
 
     def _end_timer(self) -> None:
@@ -84,8 +85,10 @@ class _SocketNumber:
         return self._wrapped.fileno()
 
 
-async def run_workers(workers: Sequence[Worker], stop: asyncio.Event | None) -> None:
+async def run_workers(workers: Sequence[Worker], stop: asyncio.Event | None, owner: Owner | None) -> None:
     """Work until a stop or the end of one worker, and raise what has ended the first."""
+    if stop is None and owner is None:
+        warn_of_foreign_handler()
     loop = asyncio.get_running_loop()
     signalled = asyncio.Event()
     errors: list[BaseException] = []
@@ -93,7 +96,10 @@ async def run_workers(workers: Sequence[Worker], stop: asyncio.Event | None) -> 
     events = [signalled, stop, *(worker.stopping for worker in workers)]
     reasons = [asyncio.ensure_future(event.wait()) for event in events if event]
     try:
-        with stopping_at_signals(lambda: loop.call_soon_threadsafe(signalled.set)):
+        with (
+            stopping_at_signals(lambda: loop.call_soon_threadsafe(signalled.set)),
+            owner.watching(workers) if owner else nullcontext(),
+        ):
             try:
                 await asyncio.wait([*running, *reasons], return_when=asyncio.FIRST_COMPLETED)
             finally:
@@ -101,15 +107,14 @@ async def run_workers(workers: Sequence[Worker], stop: asyncio.Event | None) -> 
                     worker.stop()
                 with shield_from_anyio():
                     await asyncio.wait(running)
+            if signalled.is_set():
+                loop.call_later(_EXIT_SECONDS, _report_lingering)
+            _jobs.raise_first(errors)
     finally:
         for task in reasons:
             task.cancel()
         for worker in workers:
             worker.abort()
-    if signalled.is_set():
-        loop.call_later(_EXIT_SECONDS, _report_lingering)
-    if errors:
-        raise errors[0]
 
 
 def _report_lingering() -> None:
@@ -117,7 +122,9 @@ def _report_lingering() -> None:
 
 
 class Worker:
-    def __init__(self, transport: Transport, tracer: Tracer, plan: _jobs.WorkPlan) -> None:
+    def __init__(self, transport: Transport, tracer: Tracer, plan: _jobs.WorkPlan, owner: Owner | None) -> None:
+        self._owner = owner
+        self._loop = asyncio.get_running_loop()
         self._transport = transport
         self._tracer = tracer
         self._plan = plan
@@ -125,7 +132,7 @@ class Worker:
         self._judge = _jobs.Judge()
         self._places = asyncio.Semaphore(plan.concurrency)  # The jobs of a broken stream may still have some.
         self._tasks: set[asyncio.Task[None]] = set()
-        self._handling: dict[Message, asyncio.Task[None]] = {}
+        self._handling: dict[Delivery, asyncio.Task[None]] = {}
         self._stream: _Stream | None = None
         self._following: asyncio.Task[None] | None = None
         self._errors: list[BaseException] = []
@@ -168,20 +175,34 @@ class Worker:
         if self._stream:
             self._stream.has_news.set()
 
+    def is_stopping(self) -> bool:
+        return self.stopping.is_set()
+
+    def request_stop(self) -> None:
+        self._loop.call_soon_threadsafe(self.stop)
+
+    def request_cancellation(self, message: Delivery) -> None:
+        self._loop.call_soon_threadsafe(self._cancel_job, message, {})
+
+    def _cancel_job(self, message: Delivery, event: Document) -> None:
+        _jobs.cancel_job(message, event)
+        if message in self._handling:
+            self._handling[message].cancel()
+
     def is_own_task(self) -> bool:
         return asyncio.current_task() in self._tasks
 
     async def _follow_streams(self) -> None:
         failures = 0
         while not self.stopping.is_set():
-            began = time.monotonic()
+            began = read_clock()
             try:
                 await self._follow_stream()
             except SealMQError as error:
                 is_late = self.stopping.is_set() and error.code == "timeout"
                 if is_late or not error.retryable:
                     raise
-                failures = 0 if time.monotonic() - began > 10 else failures
+                failures = 0 if read_clock() - began > 10 else failures
                 _jobs.report_interruption(error, failures)
                 with suppress(asyncio.TimeoutError):
                     await asyncio.wait_for(self.stopping.wait(), _jobs.choose_pause(failures))
@@ -221,7 +242,7 @@ class Worker:
 
     async def _limit_orphan(self, message: Message, handling: asyncio.Task[None]) -> None:
         """Enforce the time limit of a job whose stream has ended. No sidecar watches such a job."""
-        await asyncio.wait([handling], timeout=max(message._deadline - time.monotonic(), 0))
+        await asyncio.wait([handling], timeout=max(message._deadline - read_clock(), 0))
         if not message._is_overdue:
             handling.cancel()
         await asyncio.wait([handling], timeout=self._plan.overrun)
@@ -231,13 +252,11 @@ class Worker:
     def _follow_event(self, stream: _Stream, event: Document) -> None:
         if event["kind"] == "Job":
             message = Message(event["message"], self._transport, self._tracer)
+            _jobs.note_backoff(message, event)
             stream.running[message.handle] = message
             self._start_task(self._handle_job(stream, message))
         elif event["kind"] == "JobCancelled" and event["handle"] in stream.running:
-            message = stream.running[event["handle"]]
-            _jobs.cancel_job(message, event)
-            if message in self._handling:
-                self._handling[message].cancel()
+            self._cancel_job(stream.running[event["handle"]], event)
         elif event["kind"] == "Heartbeat" and not stream.watchdog:
             stream.watch_heartbeats()
 
@@ -265,7 +284,7 @@ class Worker:
                 if results:
                     stream.pulse.note_request()
                     await self._transport.perform(_jobs.finish_jobs(stream.worker_id, results))
-                elif time.monotonic() >= stream.pulse.due:
+                elif read_clock() >= stream.pulse.due:
                     await self._send_heartbeat(stream)
             except SealMQError as error:
                 if not stream.pulse.outlasts(error):
@@ -288,21 +307,25 @@ class Worker:
                 await self._transport.perform(call)
 
     async def _handle_job(self, stream: _Stream, message: Message) -> None:
-        result = _jobs.make_interrupted_result(message)
+        result, may_report = _jobs.make_interrupted_result(message), True
         try:
             async with self._places:
                 if not message.cancelled:
                     result = await self._call_handler(message)
+                    may_report = not self._owner or self._owner.end_job(message, result)
         finally:
             del stream.running[message.handle]
-            stream.results.append(result)
+            if may_report:
+                stream.results.append(result)
             stream.has_news.set()
 
     async def _call_handler(self, message: Message) -> Document:
         task = asyncio.current_task()
         assert task
         self._handling[message] = task
-        message._deadline = time.monotonic() + self._plan.time_limit
+        if self._owner:
+            self._owner.begin_job(message, self, self._plan.own_times, task.get_coro())
+        message._deadline = read_clock() + self._plan.time_limit
         try:
             with self._tracer.trace_handler(self._plan.mailbox, message), self.flask.surround_job():
                 if self._plan.around:
