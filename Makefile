@@ -221,7 +221,9 @@ test-pip: build python-tools ## pip install from the wheel and from Git, with th
 	cd client/python && NEWEST_PYTHON='$(NEWEST_PYTHON_ENV)/bin/python' '$(PACKAGE_ENV)/bin/python' -I -B -m pytest -q -rP \
 	  -p no:cacheprovider -o faulthandler_timeout=900 -o faulthandler_exit_on_timeout=true installtests $(if $(RUN),-k '$(RUN)')
 
-test-frameworks: build ## the code of the guide for Django, Flask and FastAPI; needs PostgreSQL and micromamba; RUN= for one, such as Flask
+test-frameworks: export PATH := $(PATH):$(PIPELINE_ENV)/bin
+test-frameworks: build pipeline-tools client/typescript/node_modules/.package-lock.json ## the code of the guide for Django, Flask and FastAPI, and jobs that hang in every guide's worker; needs PostgreSQL and micromamba; RUN= for one, such as Flask or Hangs
+	cd client/typescript && npx tsc
 	@$(call conda,$(FRAMEWORKS_ENV),$(FRAMEWORKS_LISTS))
 	$(call venv,$(FRAMEWORKS_ENV),$(FRAMEWORKS_VENV))
 	$(TEST) -count=1 -v -run 'TestGuide/$(RUN)' ./$(FRAMEWORKS) -python '$(FRAMEWORKS_VENV)/bin/python'

@@ -1,5 +1,6 @@
 // Package frameworks runs the code of docs/guides/python-frameworks.md with Django, Flask, FastAPI and PostgreSQL.
-// The tests are in test_guide.py, and this file gives them their database server. Run them with make test-frameworks.
+// The tests are in test_guide.py, and test_hangs.py lets a job hang in the workers of all guides. This file gives them
+// their database server. Run them with make test-frameworks.
 package frameworks
 
 import (
@@ -22,12 +23,19 @@ func TestGuide(t *testing.T) {
 	for _, framework := range []string{"Django", "Flask", "FastAPI"} {
 		t.Run(framework, func(t *testing.T) {
 			t.Parallel()
-			pytest := exec.CommandContext(t.Context(), *pythonFlag, "-m", "pytest", "-q", "-p", "no:cacheprovider",
-				"--basetemp", t.TempDir(), "test_guide.py")
-			pytest.Env = append(os.Environ(), "FRAMEWORK="+framework, "POSTGRES_URL="+server.CreateDatabase(t))
-			if output, err := pytest.CombinedOutput(); err != nil {
-				t.Errorf("%v\n%s", err, output)
-			}
+			runPytest(t, "test_guide.py", "FRAMEWORK="+framework, "POSTGRES_URL="+server.CreateDatabase(t))
 		})
+	}
+	t.Run("Hangs", func(t *testing.T) {
+		runPytest(t, "test_hangs.py", "POSTGRES_URL="+server.CreateDatabase(t))
+	})
+}
+
+func runPytest(t *testing.T, file string, variables ...string) {
+	pytest := exec.CommandContext(t.Context(), *pythonFlag, "-m", "pytest", "-q", "-p", "no:cacheprovider",
+		"--basetemp", t.TempDir(), file)
+	pytest.Env = append(os.Environ(), variables...)
+	if output, err := pytest.CombinedOutput(); err != nil {
+		t.Errorf("%v\n%s", err, output)
 	}
 }

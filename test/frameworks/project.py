@@ -1,6 +1,8 @@
 """A reader's project: the files of the guide, and those that it assumes."""
 
+import os
 import re
+import secrets
 import shutil
 import socket
 import subprocess
@@ -9,7 +11,9 @@ import sysconfig
 import urllib.error
 import urllib.request
 from pathlib import Path
+from urllib.parse import urlsplit
 
+import psycopg
 from helpers import PATIENCE, Program
 
 HERE = Path(__file__).parent
@@ -36,13 +40,23 @@ def read_files(section):
     return files
 
 
+def create_database() -> str:
+    """Return the URL of a new database on the server of frameworks_test.go."""
+    name = f"shop_{secrets.token_hex(8)}"
+    with psycopg.connect(os.environ["POSTGRES_URL"], autocommit=True) as server:
+        server.execute(f"CREATE DATABASE {name}")
+    return urlsplit(os.environ["POSTGRES_URL"])._replace(path=f"/{name}").geturl()
+
+
 class Project:
     def __init__(self, framework, directory, database_url):
         folder, self.migrate, self._server = FRAMEWORKS[framework]
+        self.framework = framework
         self.directory = directory
+        self.path = f"{Path(sys.executable).parent}:{sys.base_prefix}/bin"
         self._started = []
         self._environment = {
-            "PATH": f"{Path(sys.executable).parent}:{sys.base_prefix}/bin",
+            "PATH": self.path,
             "PYTHONPATH": sysconfig.get_path("purelib"),  # The program flask belongs to the base environment.
             "HOME": str(directory),
             "SEALMQ_DATABASE": database_url,

@@ -1,17 +1,15 @@
 """Runs the code of docs/guides/python-frameworks.md for $FRAMEWORK. frameworks_test.go provides the server."""
 
 import os
-import secrets
 import signal
 import time
-from urllib.parse import urlsplit
 
 import psycopg
 import pytest
 import sealmq
 from helpers import PATIENCE, eventually, is_empty
 
-from project import HERE, Project, read_commands
+from project import HERE, Project, create_database, read_commands
 
 FRAMEWORK = os.environ["FRAMEWORK"]
 CONCURRENCY = 8
@@ -27,10 +25,7 @@ CREATE CONSTRAINT TRIGGER refuse AFTER UPDATE ON shop_order INITIALLY DEFERRED
 
 @pytest.fixture
 def database_url():
-    name = f"shop_{secrets.token_hex(8)}"
-    with psycopg.connect(os.environ["POSTGRES_URL"], autocommit=True) as server:
-        server.execute(f"CREATE DATABASE {name}")
-    return urlsplit(os.environ["POSTGRES_URL"])._replace(path=f"/{name}").geturl()
+    return create_database()
 
 
 @pytest.fixture
