@@ -15,9 +15,9 @@ test('the sources have no import cycle, not even among types', () => {
   assert.ok(done.size > 60)
 })
 
-test('only sealmq/opentelemetry refers to OpenTelemetry, even for types', () => {
+test('only sealmq/opentelemetry and sealmq/postgres refer to OpenTelemetry, even for types', () => {
   const sources = new URL('../src/', import.meta.url)
   const refers = (name) => /opentelemetry\/[\w./-]+'/.test(readFileSync(new URL(name, sources), 'utf8'))
   const names = readdirSync(sources, { recursive: true }).filter((name) => name.endsWith('.ts'))
-  assert.deepEqual(names.filter(refers), ['opentelemetry/index.ts'])
+  assert.deepEqual(names.filter(refers).sort(), ['opentelemetry/index.ts', 'postgres/outbox.ts'])
 })

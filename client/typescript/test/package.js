@@ -30,7 +30,7 @@ async function install(what, inside) {
   assert.match(readFileSync(join(installed, 'README.md'), 'utf8'), /^# SealMQ for JavaScript/)
   cpSync(join(installed, 'examples'), cwd, { recursive: true })
   assert.equal(await command('node', 'hello.js'), 'you says hello\n')
-  const parts = ['', '/wire', '/envelope', '/testing']
+  const parts = ['', '/wire', '/envelope', '/postgres', '/testing']
   writeFileSync(join(cwd, 'old.cjs'), parts.map((part) => `require('sealmq${part}')\n`).join(''))
   await command('node', 'old.cjs')
 

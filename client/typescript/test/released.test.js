@@ -4,7 +4,7 @@ import { test } from 'node:test'
 import { listTypes } from './released-types.js'
 
 const modules = {}
-for (const entry of ['client', 'envelope', 'opentelemetry', 'testing', 'wire'])
+for (const entry of ['client', 'envelope', 'opentelemetry', 'postgres', 'testing', 'wire'])
   modules[entry] = await import(`../dist/${entry}/index.js`)
 
 /**

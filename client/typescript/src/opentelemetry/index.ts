@@ -1,4 +1,4 @@
-// OpenTelemetry spans by the messaging conventions. No other entry point loads @opentelemetry/api.
+// OpenTelemetry spans by the messaging conventions. No other entry point needs @opentelemetry/api.
 import * as api from '@opentelemetry/api'
 import { hasWildcard } from '../client/recv/pattern.js'
 import type { Operation, OperationResult, TracedMessage, Tracer } from '../client/tracer.js'

@@ -27,6 +27,8 @@ export class Held {
   /** Called when the verdict has its answer, or the message is lost. Perhaps for both. */
   onDone: (held: Held) => void = ignore
   lost?: SealMQError
+  /** When the time limit of its handler and the grace period after that have passed, by `performance.now`. */
+  graceEnds?: number
   /** Until this is aborted, a verdict that has timed out is repeated, so that it outlasts an outage. */
   repeatsUntil?: AbortSignal
   /** Ends when the receipt is signed. A repeated ack signs no second one. */

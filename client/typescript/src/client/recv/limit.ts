@@ -47,6 +47,7 @@ export class TimeLimit {
   async call(held: Held, handler: () => unknown, abandoned: AbortSignal): Promise<void> {
     const deadline = performance.now() + this.ms
     this.#deadlines.set(held, deadline)
+    held.graceEnds = deadline + this.overrun
     const handling = Promise.resolve(handler()).then(() => true)
     if (await within(handling, deadline - performance.now(), abandoned)) return
     if (abandoned.aborted) return void (await handling)

@@ -35,6 +35,9 @@ export interface Origin {
   download(held: Held, message: Unsealed, call: CallOptions): Readable
 }
 
+/** Returns the state of a message's lease. A message that a test has made has none. */
+export let heldOf: (message: object) => Held | undefined
+
 /**
  * A message that was received and opened. It is redelivered unless you acknowledge it. Only the first call of `ack`,
  * `retry`, `reject` or `release` takes effect.
@@ -44,6 +47,10 @@ export class Message extends Opened {
   readonly #held: Held
   readonly #unsealed: Unsealed
   #stepOrigin?: string
+
+  static {
+    heldOf = (message) => (#held in message ? message.#held : undefined)
+  }
 
   /** Messages come from `Client.work`, `subscribe` and `receive`. */
   constructor(origin: Origin, held: Held, unsealed: Unsealed) {

@@ -150,7 +150,7 @@ export function once<T>(make: () => T): () => T {
 export const isBody = (v: unknown): v is Body =>
   typeof v === 'string' || (ArrayBuffer.isView(v) && (v as Uint8Array).BYTES_PER_ELEMENT === 1)
 
-function copy(what: string, body: Body): Buffer {
+export function copyBody(what: string, body: Body): Buffer {
   if (isBody(body)) return Buffer.from(body)
   throw usual('bad_request', `${what} must be a string, Buffer or Uint8Array; for objects, use JSON.stringify`)
 }
@@ -161,6 +161,20 @@ export function checkMailbox(name: string): string {
     'bad_request',
     'a mailbox name must consist of lower-case letters, digits, - and _, with dots between its tokens',
   )
+}
+
+export function checkTexts<T extends object>(o: T, names: readonly (keyof T & string)[]): void {
+  for (const name of names) {
+    if (o[name] !== undefined && (typeof o[name] !== 'string' || !o[name]))
+      throw usual('bad_request', `the option ${name} must be a string and must not be empty`)
+  }
+}
+
+/** Returns a copy of the headers. */
+export function checkHeaders(headers?: Record<string, string>): Record<string, string> | undefined {
+  if (headers && (typeof headers !== 'object' || Symbol.iterator in headers))
+    throw usual('bad_request', 'headers must be a plain object')
+  return headers && { ...headers }
 }
 
 function checkOrder({ orderKey, priority = 'normal' }: SendOptions): void {
@@ -180,24 +194,20 @@ function checkOrder({ orderKey, priority = 'normal' }: SendOptions): void {
 
 export function draft(nodes: Nodes, body: Body, o: SendOptions, traceHeaders?: Record<string, string>): Draft {
   only(o, NAMES)
-  for (const name of TEXTS) {
-    if (o[name] !== undefined && (typeof o[name] !== 'string' || !o[name]))
-      throw usual('bad_request', `the option ${name} must be a string and must not be empty`)
-  }
+  checkTexts(o, TEXTS)
   for (const name of FLAGS) checkFlag(name, o[name])
   checkOrder(o)
-  if (o.headers && (typeof o.headers !== 'object' || Symbol.iterator in o.headers))
-    throw usual('bad_request', 'headers must be a plain object')
+  const headers = checkHeaders(o.headers)
   if (o.step !== undefined && o.key !== undefined)
     throw usual('bad_request', 'a step has its own idempotency key, so it cannot use the option key')
   const content: Content = {
-    body: copy('a body', body),
+    body: copyBody('a body', body),
     sent: BigInt(Date.now()),
-    headers: o.headers && { ...o.headers },
+    headers,
     contentType: o.contentType,
     replyTo: o.replyTo && checkMailbox(o.replyTo),
-    correlation: o.correlation ? copy('a correlation id', o.correlation) : undefined,
-    traceContext: o.traceContext ? copy('a trace context', o.traceContext) : undefined,
+    correlation: o.correlation ? copyBody('a correlation id', o.correlation) : undefined,
+    traceContext: o.traceContext ? copyBody('a trace context', o.traceContext) : undefined,
   }
   propagate(content, traceHeaders)
   const limit = nodes.hello.limits.body_bytes

@@ -1,0 +1,102 @@
+import { InboxLockedError, only, SealMQError } from '../client/error.js'
+import { heldOf, type Message } from '../client/recv/message.js'
+import { ignore } from '../client/wait.js'
+import { SECOND } from '../internal/time.js'
+import {
+  beginTransaction,
+  checkSchema,
+  explainError,
+  explainUnfinished,
+  type KnexInstance,
+  type PgPool,
+  type Query,
+  queryOf,
+  stateOf,
+} from './drivers.js'
+
+const ISOLATIONS = ['read committed', 'repeatable read', 'serializable'] as const
+
+export interface InboxOptions {
+  /** The isolation level of the transaction. The default is that of the connection. */
+  isolation?: (typeof ISOLATIONS)[number]
+  /** The schema of the tables. The default is `sealmq`. */
+  schema?: string
+}
+
+// This is claimSQL of the Go package client/postgres. It also marks the transaction, for CHECK.
+const CLAIM = `WITH former AS MATERIALIZED (SELECT current_setting('lock_timeout') AS timeout),
+limited AS MATERIALIZED (SELECT set_config('lock_timeout', '100ms', true) FROM former),
+added AS (INSERT INTO {schema}.inbox (key) SELECT ?::text FROM limited ON CONFLICT DO NOTHING RETURNING 1)
+SELECT n, set_config('lock_timeout', timeout, true), set_config('idle_in_transaction_session_timeout', coalesce(least(
+  nullif(?::bigint, 0),
+  nullif(1000 * extract(epoch FROM current_setting('idle_in_transaction_session_timeout')::interval), 0)
+), 0)::bigint::text, true), set_config('sealmq.has_inbox_row', 'on', true)
+FROM former, (SELECT count(*) AS n FROM added) AS counted`
+// Neither driver reports the COMMIT of a transaction that has failed, or that the handler has ended.
+const CHECK = `SELECT WHERE current_setting('sealmq.has_inbox_row', true) = 'on'`
+
+/** A lock timeout, a serialization failure and a deadlock each need another transaction with the same key. */
+const LOCKED: unknown[] = ['55P03', '40001', '40P01']
+const LOCKED_DELAY = 10 * SECOND
+const MAX_IDLE = 2 ** 31 - 1
+
+/**
+ * Calls `handler` in a transaction that also records the message in the inbox, and commits it unless the handler throws
+ * or returns the message. If the message is recorded already, the handler is not called. Await it in the handler of
+ * `work`, which then acknowledges the message after the commit. `pool` is a `Pool` of pg, or a Knex instance.
+ *
+ * The handler must not end the transaction. It sends onward with `send` of this module, and never with a client: a
+ * restore of the cluster can undo such a send, and the inbox would then skip the message.
+ *
+ * If another transaction has recorded the message and not ended, the call waits for 100 ms. It then postpones the
+ * message for ten seconds without a failure, and throws `unavailable`.
+ *
+ * Give `work` a `timeLimit`. The database then ends a transaction that has been idle for that limit and the grace
+ * period, which frees the locks of a worker that has lost its machine.
+ */
+export async function handleOnce<T>(
+  pool: PgPool<T> | KnexInstance<T>,
+  message: Message,
+  handler: (db: T) => unknown,
+  options: InboxOptions = {},
+): Promise<void> {
+  only(options, ['isolation', 'schema'])
+  const [{ isolation }, schema] = [options, checkSchema(options.schema)]
+  if (isolation !== undefined && !ISOLATIONS.includes(isolation))
+    throw new SealMQError('bad_request', `the option isolation must be one of: ${ISOLATIONS.join(', ')}`)
+  if (typeof message?.inboxKey !== 'string' || typeof handler !== 'function')
+    throw new SealMQError('bad_request', 'handleOnce needs a pool, a message and a function')
+  const transaction = await beginTransaction(pool)
+  try {
+    const query = queryOf(transaction.db, schema)
+    if (isolation) await query(`SET TRANSACTION ISOLATION LEVEL ${isolation}`)
+    if (!(await claimKey(query, message))) return
+    await handler(transaction.db as T)
+    if (isReturned(message)) return message.signal.throwIfAborted()
+    const { rowCount } = await query(CHECK).catch((cause) => Promise.reject(explainUnfinished(cause)))
+    if (rowCount === 0) throw explainUnfinished()
+    await transaction.commit()
+  } finally {
+    await transaction.end()
+  }
+}
+
+/** Whether the message is going to come again, because the handler has asked for that. */
+function isReturned(message: Message): boolean {
+  const held = heldOf(message)
+  return (held?.verdict ?? held?.intended)?.kind === 'nack'
+}
+
+/** Inserts the message's key into the inbox, and reports whether it is new. */
+async function claimKey(query: Query, message: Message): Promise<boolean> {
+  const endsBy = heldOf(message)?.graceEnds
+  const idle = endsBy ? Math.min(Math.ceil(Math.max(endsBy - performance.now(), SECOND)), MAX_IDLE) : 0
+  try {
+    const { rows } = await query(CLAIM, [message.inboxKey, idle])
+    return Number(rows[0].n) > 0
+  } catch (e) {
+    if (!LOCKED.includes(stateOf(e))) throw explainError(e, 'inbox')
+    message.retry({ delay: LOCKED_DELAY }).catch(ignore) // The first verdict counts, so the error adds no failure.
+    throw new InboxLockedError()
+  }
+}

@@ -1,0 +1,40 @@
+package pipeline
+
+import (
+	"os/exec"
+	"testing"
+
+	"github.com/sealmq/sealmq/outbox"
+	"github.com/sealmq/sealmq/test/testkit/pgtest"
+)
+
+// oddSchema needs quoting for the server, and for every driver's placeholders.
+const oddSchema = `Out "box" ? $1 %s :a $&`
+
+// runCallTests runs a language's tests of the two calls. They get a database with the tables in the schemas sealmq and
+// ODD_SCHEMA, at DATABASE_URL and through PgBouncer at POOLER_URL.
+func runCallTests(t *testing.T, commandLine ...string) {
+	needPrograms(t)
+	server := pgtest.Start(t)
+	url := server.CreateDatabase(t)
+	for _, schema := range []string{outbox.DefaultSchema, oddSchema} {
+		db, err := outbox.Open(url, schema)
+		check(t, err)
+		_, err = db.Init(t.Context(), outbox.Roles{})
+		db.Close()
+		check(t, err)
+	}
+	pgtest.Query(t, url, "CREATE TABLE charges (id text UNIQUE DEFERRABLE INITIALLY DEFERRED)")
+	command := exec.CommandContext(t.Context(), commandLine[0], commandLine[1:]...)
+	command.Env = []string{
+		"HOME=" + t.TempDir(), "SEALMQ_PROGRAM=" + *sealmqFlag, "PYTHONPATH=" + findSource(t, "../../client/python"),
+		"DATABASE_URL=" + url, "POOLER_URL=" + server.StartPooler(t, url), "ODD_SCHEMA=" + oddSchema,
+	}
+	if output, err := command.CombinedOutput(); err != nil {
+		t.Errorf("%v\n%s", err, output)
+	}
+}
+
+func TestCallsInNodeJS(t *testing.T) {
+	runCallTests(t, findTool("node"), "--test", "--test-timeout=300000", "--test-reporter=spec", "node/calls.test.js")
+}

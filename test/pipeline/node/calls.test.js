@@ -1,0 +1,232 @@
+// The calls of sealmq/postgres with pg and Knex. calls_test.go sets up the database.
+import assert from 'node:assert/strict'
+import { randomUUID } from 'node:crypto'
+import { createRequire } from 'node:module'
+import { after, beforeEach, describe, test } from 'node:test'
+import { setTimeout as sleep } from 'node:timers/promises'
+import createKnex from 'knex'
+import { Pool } from 'pg'
+import { handleOnce, send } from 'sealmq/postgres'
+import { startCluster } from 'sealmq/testing'
+
+const { DATABASE_URL, POOLER_URL, ODD_SCHEMA } = process.env
+const observer = new Pool({ connectionString: DATABASE_URL })
+const cluster = await startCluster()
+const billing = await cluster.client('billing', { quiet: true })
+after(() => Promise.all([observer.end(), cluster.close()]))
+beforeEach(() => observer.query('DELETE FROM sealmq.inbox; DELETE FROM sealmq.outbox; DELETE FROM charges'))
+
+const readValue = async (query) => Object.values((await observer.query(query)).rows[0])[0]
+const countRows = () =>
+  readValue(`SELECT concat_ws(' ', (SELECT count(*) FROM sealmq.inbox), (SELECT count(*) FROM charges),
+    (SELECT count(*) FROM sealmq.outbox))`)
+
+function openPg(connectionString) {
+  const pool = new Pool({ connectionString })
+  after(() => pool.end())
+  const transact = async (work) => {
+    const db = await pool.connect()
+    await db.query('BEGIN')
+    try {
+      await work(db)
+      await db.query('COMMIT')
+    } finally {
+      await db.query('ROLLBACK')
+      db.release()
+    }
+  }
+  return { pool, transact, run: (db, sql) => db.query(sql), rollBack: (db) => db.query('ROLLBACK') }
+}
+
+function openKnex(connection) {
+  const pool = createKnex({ client: 'pg', connection, log: { warn() {} } })
+  after(() => pool.destroy())
+  const transact = (work) => pool.transaction(work)
+  return { pool, transact, run: async (db, sql) => db.raw(sql), rollBack: (db) => db.rollback() }
+}
+
+/** Returns a new mailbox with one message. */
+async function fillMailbox() {
+  const mailbox = randomUUID()
+  await billing.ensureMailbox(mailbox, { settings: { failures: 1 } })
+  await billing.send(mailbox, 'order')
+  return mailbox
+}
+
+/** Lets a worker handle the message of a mailbox, and returns its fate and the handler's error. */
+async function deliver(mailbox, handler, options) {
+  const stop = new AbortController()
+  let error
+  const handle = (message) =>
+    handler(message)
+      .catch((e) => Promise.reject((error = e)))
+      .finally(() => stop.abort())
+  await billing.work(mailbox, handle, { ...options, signal: stop.signal })
+  const { ready, delayed, dead } = await billing.showMailbox(mailbox)
+  return { fate: dead ? 'failed' : delayed ? 'postponed' : ready ? 'returned' : 'acknowledged', error }
+}
+
+const receiveOne = async (mailbox) => (await billing.receive(mailbox, { wait: 60_000 }))[0]
+
+for (const [name, open, url] of [
+  ['pg', openPg, DATABASE_URL],
+  ['pg through PgBouncer', openPg, POOLER_URL],
+  ['Knex', openKnex, DATABASE_URL],
+]) {
+  describe(name, () => {
+    const { pool, transact, run, rollBack } = open(url)
+    const charge = async (db) => {
+      await run(db, 'INSERT INTO charges VALUES (gen_random_uuid())')
+      await send(db, 'invoices', 'paid')
+    }
+
+    test('text and bytes are stored unchanged, and only by a commit', async () => {
+      const bodies = ['', JSON.stringify({ path: 'C:\\new\\table', text: '"ä"\n?' }), '\\x00', Uint8Array.of(0, 255)]
+      await transact(async (db) => {
+        for (const body of bodies) await send(db, 'a', body)
+      })
+      await assert.rejects(transact((db) => send(db, 'a', 'undone').then(() => assert.fail())))
+      const { rows } = await observer.query('SELECT body FROM sealmq.outbox ORDER BY id')
+      assert.deepEqual(
+        rows.map((row) => row.body),
+        bodies.map((body) => Buffer.from(body)),
+      )
+    })
+
+    test('options become columns', async () => {
+      await transact(async (db) => {
+        await send(db, 'a', '', { orderKey: 'k', contentType: 'a/b', headers: { note: '"ä"?' } })
+        await send(db, 'b.>', '', { delay: 1500, ttl: 400 * 86_400_000, priority: 'high' })
+      })
+      const rows = await readValue(`SELECT string_agg(concat_ws(' ', destination, order_key, content_type,
+        headers->>'note', delay, ttl, priority), ', ' ORDER BY id) FROM sealmq.outbox`)
+      assert.equal(rows, 'a k a/b "ä"?, b.> 00:00:01.5 9600:00:00 high')
+    })
+
+    test('a send names what is wrong', async () => {
+      for (const [expected, destination, body, options] of [
+        [/^bad_request.*destination must be/s, 'Orders', 'secret'],
+        [/^bad_request.*ttl must be/s, 'a', 'secret', { ttl: 1000 }],
+        [/^bad_request.*JSON\.stringify/, 'a', { secret: 1 }],
+        [/^bad_request.*header/, 'a', 'secret', { headers: { h: 1 } }],
+        [/^bad_request.*key/, 'a', 'secret', { key: 'k' }],
+        [/^config.*sealmq outbox init/s, 'a', 'secret', { schema: 'other' }],
+      ]) {
+        await assert.rejects(
+          transact((db) => send(db, destination, body, options)),
+          (e) => expected.test(e.message) && !/[^{]secret/.test(e.message),
+        )
+      }
+      await assert.rejects(send(pool, 'a', 'alone'), /not in a transaction/)
+      assert.equal(await countRows(), '0 0 0')
+    })
+
+    test('a message takes effect once, also in another schema', async () => {
+      const message = await receiveOne(await fillMailbox())
+      for (const schema of [undefined, undefined, ODD_SCHEMA, ODD_SCHEMA]) {
+        await handleOnce(pool, message, charge, { schema })
+      }
+      await transact((db) => send(db, 'a', '', { schema: ODD_SCHEMA }))
+      assert.equal(await countRows(), '1 2 2')
+      assert.equal(await readValue('SELECT key FROM sealmq.inbox'), message.inboxKey)
+    })
+
+    for (const [end, fate, finish] of [
+      ['an error', 'failed', () => assert.fail()],
+      ['an error that was caught', 'failed', (db) => run(db, 'SELECT 1/0').catch(() => {})],
+      ['a rollback', 'failed', rollBack],
+      ['a new transaction', 'failed', (db) => run(db, 'ROLLBACK; BEGIN')],
+      ['a commit that fails', 'failed', (db) => run(db, "INSERT INTO charges VALUES ('twice'), ('twice')")],
+      ['a lost connection', 'failed', (db) => run(db, 'SELECT pg_terminate_backend(pg_backend_pid())').catch(() => {})],
+      ['a retry', 'postponed', (_, message) => message.retry({ delay: 60_000 })],
+    ]) {
+      test(`after ${end}, the message is neither recorded nor acknowledged`, async () => {
+        const result = await deliver(await fillMailbox(), (message) =>
+          handleOnce(pool, message, (db) => charge(db).then(() => finish(db, message))),
+        )
+        assert.equal(result.fate, fate)
+        assert.equal(await countRows(), '0 0 0')
+      })
+    }
+
+    test('handleOnce names what is wrong', async () => {
+      const message = await receiveOne(await fillMailbox())
+      await transact((db) => assert.rejects(handleOnce(db, message, charge), /needs a pool/))
+      await assert.rejects(handleOnce(pool, message, charge, { schema: 'other' }), /sealmq outbox init/)
+      await assert.rejects(handleOnce(pool, message, charge, { isolation: 'x; DROP' }), /isolation must be/)
+      assert.equal(await countRows(), '0 0 0')
+    })
+
+    for (const isolation of ['read committed', 'repeatable read', 'serializable']) {
+      test(`a locked key postpones its message under ${isolation}`, async () => {
+        const mailbox = await fillMailbox()
+        const first = await receiveOne(mailbox)
+        await first.release()
+        const handleAgain = (message) => handleOnce(pool, message, charge, { isolation })
+        let result
+        const hold = async () => (result = await deliver(mailbox, handleAgain))
+        await handleOnce(pool, { inboxKey: first.inboxKey }, hold)
+        assert.equal(result.fate, 'postponed')
+        assert.match(result.error.message, /locked its inbox key/)
+        assert.deepEqual(await billing.receive(mailbox, { wait: 500 }), [])
+        assert.equal(await countRows(), '1 0 0')
+      })
+    }
+
+    test('the handler has no short lock timeout, and its transaction may be idle for its limit and grace', async () => {
+      const settings = []
+      const readSettings = async (db) => {
+        const { rows } = await run(
+          db,
+          `SELECT current_setting('lock_timeout') AS lock, current_setting('transaction_isolation') AS isolation,
+            ceil(extract(epoch FROM current_setting('idle_in_transaction_session_timeout')::interval) / 60) AS minutes`,
+        )
+        settings.push(Object.values(rows[0]).join())
+      }
+      await deliver(await fillMailbox(), (m) => handleOnce(pool, m, readSettings))
+      const limits = { timeLimit: 300_000, grace: 120_000 }
+      await deliver(await fillMailbox(), (m) => handleOnce(pool, m, readSettings, { isolation: 'serializable' }), limits)
+      assert.deepEqual(settings, ['0,read committed,0', '0,serializable,7'])
+    })
+
+    test('the database ends the transaction of a job that hangs, and the process survives that', async () => {
+      const mailbox = await fillMailbox()
+      const { promise: hang, resolve: wake } = Promise.withResolvers()
+      let handling
+      const handle = (message) => (handling = handleOnce(pool, message, (db) => charge(db).then(() => hang)))
+      await assert.rejects(billing.work(mailbox, handle, { timeLimit: 1000, grace: 1000 }), { code: 'timeout' })
+      while (await readValue("SELECT count(*) > 0 FROM pg_stat_activity WHERE state = 'idle in transaction'")) {
+        await sleep(100)
+      }
+      await sleep(100)
+      wake()
+      await assert.rejects(handling, /time limit/)
+      assert.equal(await countRows(), '0 0 0')
+    })
+  })
+}
+
+test('a client outside a transaction sends nothing, even after one', async () => {
+  const db = await observer.connect()
+  await db.query('BEGIN')
+  await send(db, 'a', 'committed')
+  await db.query('COMMIT')
+  await assert.rejects(send(db, 'a', 'alone'), /not in a transaction/).finally(() => db.release())
+  assert.equal(await countRows(), '0 0 1')
+})
+
+test('the active trace continues if the headers have room for it', async () => {
+  const require = createRequire(import.meta.resolve('sealmq'))
+  const { NodeTracerProvider } = require('@opentelemetry/sdk-trace-node')
+  const provider = new NodeTracerProvider()
+  provider.register()
+  const traceId = await provider.getTracer('test').startActiveSpan('request', async (span) => {
+    await openPg(DATABASE_URL).transact(async (db) => {
+      await send(db, 'a', '')
+      await send(db, 'a', '', { headers: { note: 'x'.repeat(1000) } })
+    })
+    return span.spanContext().traceId
+  })
+  const traces = await readValue("SELECT array_agg(substr(headers->>'traceparent', 4, 32) ORDER BY id) FROM sealmq.outbox")
+  assert.deepEqual(traces, [traceId, null])
+})
