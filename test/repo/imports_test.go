@@ -97,7 +97,7 @@ var arrows = map[string][]string{
 	"test/testkit/pgtest":     {"test/testkit"},
 	"test/testkit/released":   {},
 
-	"test/pipeline/goservice": {"client"},
+	"test/pipeline/goservice": {"client/postgres"},
 
 	"cmd/internal/cli": {
 		"cmd/internal/clidoc", "cmd/internal/install", "cmd/internal/kubectl", "manage/nodes",
@@ -621,7 +621,8 @@ func TestOnlyTracingPackagesLinkOpenTelemetry(t *testing.T) {
 		}
 	}
 	const adapter = module + "/client/otelsealmq"
-	if slices.Sort(linking); !slices.Equal(linking, []string{adapter, module + "/client/postgres"}) {
+	want := []string{adapter, module + "/client/postgres", module + "/test/pipeline/goservice"}
+	if slices.Sort(linking); !slices.Equal(linking, want) {
 		t.Errorf("these packages link OpenTelemetry: %q", linking)
 	}
 	if slices.Contains(reached(all, adapter), "go.opentelemetry.io/otel/sdk/trace") {

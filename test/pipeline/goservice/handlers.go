@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/postgres"
 )
 
 // Order is the body of all messages. The service pricing adds Cents.
@@ -27,38 +28,17 @@ func priceOrder(ctx context.Context, c *client.Client, m *client.Message) error 
 	return err
 }
 
-func handleOnce(ctx context.Context, db *sql.DB, m *client.Message, apply func(*sql.Tx) error) error {
-	tx, err := db.BeginTx(ctx, nil)
-	if err != nil {
-		return err
-	}
-	defer tx.Rollback()
-	added, err := tx.ExecContext(ctx, `INSERT INTO sealmq.inbox (key) VALUES ($1) ON CONFLICT DO NOTHING`, m.InboxKey())
-	if err != nil {
-		return err
-	}
-	if rows, err := added.RowsAffected(); err != nil || rows == 0 {
-		return err // nil for a duplicate
-	}
-	if err := apply(tx); err != nil {
-		return err
-	}
-	return tx.Commit()
-}
-
 func billOrder(ctx context.Context, db *sql.DB, m *client.Message) error {
 	var order Order
 	if err := json.Unmarshal(m.Body, &order); err != nil {
 		return client.NeverAgain(err)
 	}
-	return handleOnce(ctx, db, m, func(tx *sql.Tx) error {
+	return postgres.HandleOnce(ctx, db, m, func(tx *sql.Tx) error {
 		_, err := tx.ExecContext(ctx, `INSERT INTO charges (id, cents) VALUES ($1, $2)`, order.ID, order.Cents)
 		if err != nil {
 			return err
 		}
-		_, err = tx.ExecContext(ctx, `INSERT INTO sealmq.outbox (destination, order_key, body) VALUES ($1, $2, $3)`,
-			"invoices.>", order.Customer, m.Body)
-		return err
+		return postgres.Send(ctx, tx, postgres.Message{To: "invoices.>", OrderKey: order.Customer, Body: m.Body})
 	})
 }
 
@@ -67,7 +47,7 @@ func fileInvoice(ctx context.Context, db *sql.DB, m *client.Message) error {
 	if err := json.Unmarshal(m.Body, &order); err != nil {
 		return client.NeverAgain(err)
 	}
-	return handleOnce(ctx, db, m, func(tx *sql.Tx) error {
+	return postgres.HandleOnce(ctx, db, m, func(tx *sql.Tx) error {
 		_, err := tx.ExecContext(ctx, `INSERT INTO invoices (id, cents) VALUES ($1, $2)`, order.ID, order.Cents)
 		return err
 	})

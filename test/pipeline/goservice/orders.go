@@ -9,6 +9,8 @@ import (
 	"log"
 	"sync"
 	"time"
+
+	"github.com/sealmq/sealmq/client/postgres"
 )
 
 const (
@@ -74,7 +76,5 @@ func insertOrder(ctx context.Context, tx *sql.Tx, order Order) error {
 		return err
 	}
 	body, _ := json.Marshal(order)
-	_, err := tx.ExecContext(ctx, `INSERT INTO sealmq.outbox (destination, order_key, body) VALUES ($1, $2, $3)`,
-		"pricing.orders", order.Customer, body)
-	return err
+	return postgres.Send(ctx, tx, postgres.Message{To: "pricing.orders", OrderKey: order.Customer, Body: body})
 }

@@ -59,7 +59,10 @@ async function deliver(mailbox, handler, options) {
   let error
   const handle = (message) =>
     handler(message)
-      .catch((e) => Promise.reject((error = e)))
+      .catch((e) => {
+        error = e
+        throw e
+      })
       .finally(() => stop.abort())
   await billing.work(mailbox, handle, { ...options, signal: stop.signal })
   const { ready, delayed, dead } = await billing.showMailbox(mailbox)
@@ -185,7 +188,11 @@ for (const [name, open, url] of [
       }
       await deliver(await fillMailbox(), (m) => handleOnce(pool, m, readSettings))
       const limits = { timeLimit: 300_000, grace: 120_000 }
-      await deliver(await fillMailbox(), (m) => handleOnce(pool, m, readSettings, { isolation: 'serializable' }), limits)
+      await deliver(
+        await fillMailbox(),
+        (m) => handleOnce(pool, m, readSettings, { isolation: 'serializable' }),
+        limits,
+      )
       assert.deepEqual(settings, ['0,read committed,0', '0,serializable,7'])
     })
 
@@ -227,6 +234,8 @@ test('the active trace continues if the headers have room for it', async () => {
     })
     return span.spanContext().traceId
   })
-  const traces = await readValue("SELECT array_agg(substr(headers->>'traceparent', 4, 32) ORDER BY id) FROM sealmq.outbox")
+  const traces = await readValue(
+    "SELECT array_agg(substr(headers->>'traceparent', 4, 32) ORDER BY id) FROM sealmq.outbox",
+  )
   assert.deepEqual(traces, [traceId, null])
 })

@@ -8,9 +8,7 @@ import { billOrder, priceOrder } from './handlers.ts'
 const mailbox = process.argv[2]
 const client = await connect()
 const pool = new Pool({ connectionString: process.env.DATABASE_URL })
-// Without these listeners, a restart of the database would end the process.
-pool.on('error', console.error)
-pool.on('connect', (db) => db.on('error', console.error))
+pool.on('error', console.error) // Otherwise a restart of the database would end the process.
 
 async function holdIfAsked(moment: 'before' | 'after', id: string) {
   if (!existsSync(`hold-${moment}`)) return
