@@ -16,6 +16,7 @@ import (
 var fragmentImports = []string{
 	"context", "database/sql", "encoding/json", "errors", "fmt", "io", "log", "net/http", "os", "os/signal", "syscall",
 	"testing", "time", module + "/client", module + "/client/clienttest", module + "/client/otelsealmq",
+	module + "/client/postgres",
 	module + "/client/handlertest", module + "/envelope",
 }
 
