@@ -72,14 +72,16 @@ func (e *explanation) explainBlockers() {
 // adviseDeadLetter returns further sentences of advice for an SQS FIFO queue that retries a bad message for many hours.
 // No command reaches such a message until it is a dead letter, which is safe only if that holds its group.
 func (e *explanation) adviseDeadLetter() string {
-	inAnHour := uint64(max(time.Hour/max(e.Shown.Lease, time.Second), 3))
+	attempt := e.Shown.Lease + time.Duration(e.setting(wire.SettingBackOff))*time.Millisecond
+	inAnHour := uint64(max(time.Hour/max(attempt, time.Second), 3))
 	if !e.HasNoRedrive || e.setting(wire.SettingOnDead) != wire.OnDeadHold ||
 		e.setting(wire.SettingFailures) <= 10*inAnHour {
 		return ""
 	}
 	return fmt.Sprintf(". If the message can never succeed, let it become a dead letter, which still holds its group, "+
-		"and which you can requeue or discard: sealmq mailbox set %s lease-expiry=failure failures=%d. After an "+
-		"outage of more than an hour, you must then requeue the first message of each group", e.Name, inAnHour)
+		"and which you can requeue, or discard and so lose: sealmq mailbox set %s lease-expiry=failure failures=%d. "+
+		"After an outage of more than an hour, you must then requeue the first message of each group",
+		e.Name, inAnHour)
 }
 
 // explainGaps reports that the cluster has removed messages from ordering keys.
