@@ -28,6 +28,8 @@ type recipient struct {
 
 	admitted *sendSession // the session whose owner was checked last. A copy is sealed in no other.
 
+	sealedBytes int // the most that its copy takes
+
 	// A groupFanout uses these.
 	index   int       // its place among the recipients
 	hasLeft bool      // it has ended, or a sender has it
@@ -111,7 +113,9 @@ func (r *recipient) tryQueueCopy(ctx *names.Remembered) bool {
 
 // queueCopy gives the recipient to a sender of its mailbox. After an error, it still belongs to the fan-out.
 func (r *recipient) queueCopy(ctx context.Context) error {
-	s := r.box.copySender(r.extra != nil && r.extra.failFast)
+	content := r.contentFor(r.admitted)
+	r.sealedBytes = content.MaxSealedLen()
+	s := r.box.copySender(r.extra != nil && r.extra.failFast, r.sealedBytes)
 	spare := r.sealer
 	if r.unknown { // An attempt with the shared body may have stored it, so it keeps its ID.
 		s, spare = newCopySender(r.box), nil

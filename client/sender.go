@@ -81,6 +81,8 @@ type Sender struct {
 	attempts     pace.Backoff
 	order        senderOrder
 
+	refusedBytes atomic.Int64 // the size of the smallest copy that has not fitted since one was stored, or 0
+
 	sealer sealer // guarded by sealing
 }
 
@@ -355,6 +357,9 @@ func (s *Sender) nextFrame(dst []byte, c *transport.Conn, request uint32) ([]byt
 		defer func() { dropSealed(b.carried, sealed) }()
 	}
 	b.markInFlight()
+	if s.carriesCopies && !b.sentAt.IsZero() {
+		b.carried = sortCopies(b.carried)
+	}
 	b.sentAt, b.known, b.group = now, s.known, s.group
 	s.inFlight++
 	lowest := s.lowestUnansweredLocked()

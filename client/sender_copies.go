@@ -1,7 +1,9 @@
 package client
 
 import (
+	"cmp"
 	"context"
+	"slices"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/wire"
@@ -12,30 +14,41 @@ import (
 // number of mailboxes, and a copy that waits for a full mailbox takes no room from others.
 //
 // Copies come from calls that overlap, so they have no order. A mailbox that is too full for one may have room for a
-// smaller one, which therefore must not wait behind it.
+// smaller one, which therefore must not wait behind it. The others wait together, because the nodes replicate every
+// attempt, and each sender makes its own.
 
 // copySender returns the sender that the mailbox has for copies. Those with [FailFast] have their own, in which no
-// message waits for room in the mailbox.
-func (b *mailbox) copySender(failFast bool) *Sender {
+// message waits for room in the mailbox. A copy that is smaller than those that wait starts a new one.
+func (b *mailbox) copySender(failFast bool, bytes int) *Sender {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	s := &b.patientCopies
 	if failFast {
 		s = &b.hastyCopies
 	}
-	if *s == nil {
+	if *s == nil || int64(bytes) < (*s).refusedBytes.Load() {
 		*s = newCopySender(b)
 	}
 	return *s
 }
 
-// retireCopySender makes later copies go to a new sender, because this one has a copy that waits for room.
-func (b *mailbox) retireCopySender(s *Sender) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.patientCopies == s {
-		b.patientCopies = nil
+// noteFullLocked remembers the size of a copy that does not fit. A node refuses the rest of its frame too, whatever
+// the sizes are, so only the first one counts.
+func (s *Sender) noteFullLocked(p *Pending) {
+	carried := p.batch.carried
+	if first := slices.IndexFunc(carried, func(p *Pending) bool { return !p.ended }); first < 0 || carried[first] != p {
+		return
 	}
+	if bytes, least := int64(p.copyOf.sealedBytes), s.refusedBytes.Load(); least == 0 || bytes < least {
+		s.refusedBytes.Store(bytes)
+	}
+}
+
+// sortCopies returns copies with the smallest first, so that none is refused for the sake of a larger one.
+func sortCopies(copies []*Pending) []*Pending {
+	return slices.SortedStableFunc(slices.Values(copies), func(a, b *Pending) int {
+		return cmp.Compare(a.copyOf.sealedBytes, b.copyOf.sealedBytes)
+	})
 }
 
 // nextCopiesLocked returns the batch that has waited longest for an attempt, or nil if all are under way.
@@ -69,9 +82,8 @@ func (s *Sender) addCopy(p *Pending, session *sendSession) error {
 		return err
 	}
 	s.sealer.commitID(p)
-	content := p.copyOf.contentFor(session)
 	s.mu.Lock()
-	s.addToBatchLocked(p, content.MaxSealedLen(), now)
+	s.addToBatchLocked(p, p.copyOf.sealedBytes, now)
 	s.sealing.Unlock()
 	s.unlockAndSend()
 	return nil

@@ -85,6 +85,9 @@ func (s *Sender) succeedLocked(p *Pending, r wire.SendResult) {
 		s.known = p.session
 	}
 	s.held = nil
+	if s.carriesCopies {
+		s.refusedBytes.Store(0)
+	}
 	if !p.ended {
 		s.endMessageLocked(p, p.noteStored(s.box, r.Seq, r.Duplicate))
 	}
@@ -147,7 +150,7 @@ func (s *Sender) failAttemptLocked(p *Pending, e *Error) (again bool) {
 	}
 	p.last, s.held = d.err, d.err
 	if s.carriesCopies && e.Code == CodeFull {
-		s.box.retireCopySender(s)
+		s.noteFullLocked(p)
 	}
 	if p.unknown {
 		s.armTimerLocked(p.since.Add(resendFor))

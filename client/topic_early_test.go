@@ -6,6 +6,7 @@ import (
 	"runtime"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -195,6 +196,65 @@ func TestSmallCopyPassesALargeOneThatWaits(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Like a node, this one refuses the rest of a frame after a message that does not fit.
+func TestSmallCopyPassesALargeOneInItsBatch(t *testing.T) {
+	inNewsroom(t, func(n newsroom) {
+		n.delete("news.b")
+		time.Sleep(earlyWithin)
+		busyUntil := time.Now().Add(3 * earlyWithin)
+		n.f.onRequest(func(r *fakeRequest) fault {
+			m, ok := r.message.(*wire.Send)
+			if !ok {
+				return fault{}
+			}
+			if time.Now().Before(busyUntil) {
+				return fault{failure: &wire.Failure{Code: wire.CodeOverloaded, RetryAfterMillis: 3000}}
+			}
+			reply, result := new(wire.SendReply), wire.SendResult{Seq: 1}
+			for _, item := range m.Items {
+				if len(item.Sealed) > 5000 {
+					result = wire.SendResult{Code: wire.CodeFull}
+				}
+				reply.Add(result)
+			}
+			return fault{forged: reply}
+		})
+		var calls sync.WaitGroup
+		defer calls.Wait()
+		for _, bytes := range []int{1, 6000} {
+			calls.Go(func() { n.alice.Publish(n.Context(), "news.>", make([]byte, bytes), AllowOwners("bob")) })
+			time.Sleep(earlyWithin)
+		}
+		n.wantRecipients("news.a")
+	})
+}
+
+// The nodes replicate every attempt, even if they refuse it.
+func TestCopiesWaitTogetherForAFullSubscriber(t *testing.T) {
+	inNewsroom(t, func(n newsroom) {
+		const publishes = 100
+		id, fullUntil := n.f.boxes["news.a"].id, time.Now().Add(4*time.Second)
+		var refused atomic.Int32
+		n.f.onRequest(func(r *fakeRequest) fault {
+			if m, ok := r.message.(*wire.Send); ok && m.Mailbox.ID == id && time.Now().Before(fullUntil) {
+				refused.Add(1)
+				return fault{failure: &wire.Failure{Code: wire.CodeFull, RetryAfterMillis: 100}}
+			}
+			return fault{}
+		})
+		var calls sync.WaitGroup
+		for range publishes {
+			calls.Go(func() { n.alice.Publish(n.Context(), "news.>", []byte("x"), AllowOwners("bob")) })
+			time.Sleep(10 * time.Millisecond)
+		}
+		calls.Wait()
+		n.wantStored("101 101")
+		if refused.Load() >= publishes {
+			n.Errorf("%d publishes have made %d attempts in vain", publishes, refused.Load())
+		}
+	})
 }
 
 // refuseSends makes one mailbox full.
