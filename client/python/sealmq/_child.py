@@ -37,6 +37,7 @@ _MAX_SOCKET_PATH = 103  # This is the limit of macOS.
 _START_SECONDS = 60
 _EXIT_SECONDS = 15
 _REPAIR_SECONDS = 5
+_LAST_LOG_SECONDS = 1
 _LEVELS = {"DEBUG": logging.DEBUG, "INFO": logging.INFO, "WARN": logging.WARNING}
 
 
@@ -50,6 +51,7 @@ class Child:
         self._home: _Home | None = None
         self._locks: dict[int, threading.Lock] = {}
         self._closed = False
+        self._forwarder: threading.Thread | None = None
 
     def _get_lock(self) -> threading.Lock:
         # A fork needs its own lock, because another thread may have held that of the parent.
@@ -112,15 +114,17 @@ class Child:
                 process.wait()
                 output.close()
                 raise
-        threading.Thread(target=_forward_log, args=(output, process), name="sealmq-log", daemon=True).start()
+        forwarder = threading.Thread(target=_forward_log, args=(output, process), name="sealmq-log", daemon=True)
+        forwarder.start()
+        self._forwarder = forwarder
 
     def close(self) -> None:
-        """Give up this process's share of the child. If it was the last, wait until the child has exited."""
+        """Give up this process's share of the child. If it was the last, wait for the child's exit and its log."""
         with self._get_lock():
             self._closed = True
             home, self._home = self._home, None
-        if home:
-            home.leave()
+        if home and home.leave() and self._forwarder and self._forwarder is not threading.current_thread():
+            self._forwarder.join(_LAST_LOG_SECONDS)
 
 
 class _Home:
@@ -151,22 +155,24 @@ class _Home:
         while _is_missing(self.socket) and read_clock() < deadline:
             time.sleep(0.02)
 
-    def leave(self) -> None:
+    def leave(self) -> bool:
+        """Give up this process's share, and report whether it was the last."""
         if not self.is_usable():
             self._close_pipe()
-            return
+            return False
         _close_pipe_ends(self._inode, self._held)
         waiting = select.poll()
         waiting.register(self.lifeline, select.POLLIN)
         was_last = bool(waiting.poll(0))
         self._close_pipe()
         if not was_last:
-            return
+            return False
         # The child removes the directory as its last step, unless it has died.
         deadline = read_clock() + _EXIT_SECONDS
         while _is_locked(self.directory) and read_clock() < deadline:
             time.sleep(0.002)
         shutil.rmtree(self.directory, ignore_errors=True)
+        return True
 
 
 def _is_missing(path: str) -> bool:

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import io
+import logging
 import os
 import resource
 import shutil
@@ -356,3 +357,27 @@ def test_the_error_of_a_worker_in_a_task_is_logged(billing_file, box, caplog):
             assert task.exception().code == "not_found"
 
     asyncio.run(main())
+
+
+def test_close_waits_for_the_log_of_the_child(connect, billing_file, box, caplog):
+    """A short program would otherwise lose a warning that comes only once, such as that of a new owner."""
+    is_closing, logged = threading.Event(), []
+    earlier = set(threading.enumerate())
+
+    def log_late(record):
+        if threading.current_thread() not in earlier and not logged:
+            is_closing.wait(PATIENCE)
+            time.sleep(0.2)
+            logged.append(record)
+        return True
+
+    log = logging.getLogger("sealmq.sidecar")
+    caplog.set_level(logging.INFO, log.name)
+    log.addFilter(log_late)
+    try:
+        with connect(billing_file) as mq:
+            mq.send(box, "the child logs its connections")
+            is_closing.set()
+        assert logged
+    finally:
+        log.removeFilter(log_late)
