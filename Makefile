@@ -86,6 +86,7 @@ NEWEST_PYTHON_ENV = $(call prefix,newest-python,client/python/installtests/packa
 PIPELINE = test/pipeline
 PIPELINE_LISTS = $(PIPELINE)/packages.txt $(PYTHON_LINTERS)
 PIPELINE_ENV = $(call prefix,pipeline,$(PIPELINE_LISTS))
+OLDER_PIPELINE_ENV = $(call prefix,older-pipeline,$(PIPELINE)/older-packages.txt)
 
 # So do the tests of the guide for Python's web frameworks.
 FRAMEWORKS = test/frameworks
@@ -186,11 +187,13 @@ test-postgres: ## the Go tests of the outbox with PostgreSQL 13 and 18; needs Pg
 	test -z "$$failed" || { echo "FAILED with PostgreSQL$$failed" >&2; exit 1; }
 
 test-pipeline: export PATH := $(PIPELINE_ENV)/bin:$(PATH)
-test-pipeline: build pipeline-tools client/typescript/node_modules/.package-lock.json $(PIPELINE)/node/node_modules/.package-lock.json ## the pipeline of make test-outbox; SEED= and ROUNDS= for other and more faults
+test-pipeline: build pipeline-tools client/typescript/node_modules/.package-lock.json $(PIPELINE)/node/node_modules/.package-lock.json ## the pipeline of make test-outbox; SEED= and ROUNDS= for other and more faults; RUN= for some tests
+	@$(call conda,$(OLDER_PIPELINE_ENV),$(PIPELINE)/older-packages.txt)
 	cd client/typescript && npx tsc
 	$(GO) build -o bin/test/ ./$(PIPELINE)/goservice
 	$(TEST) -count=1 -v ./$(PIPELINE) -sealmq '$(CURDIR)/bin/sealmq' -goservice '$(CURDIR)/bin/test/goservice' \
-	  -tools '$(PIPELINE_ENV)' $(if $(SEED),-seed $(SEED)) $(if $(ROUNDS),-rounds $(ROUNDS))
+	  -tools '$(PIPELINE_ENV)' -older-python '$(OLDER_PIPELINE_ENV)/bin/python' $(if $(RUN),-run '$(RUN)') \
+	  $(if $(SEED),-seed $(SEED)) $(if $(ROUNDS),-rounds $(ROUNDS))
 
 pipeline-tools:
 	@$(call conda,$(PIPELINE_ENV),$(PIPELINE_LISTS))

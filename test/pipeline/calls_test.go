@@ -30,11 +30,28 @@ func runCallTests(t *testing.T, commandLine ...string) {
 		"HOME=" + t.TempDir(), "SEALMQ_PROGRAM=" + *sealmqFlag, "PYTHONPATH=" + findSource(t, "../../client/python"),
 		"DATABASE_URL=" + url, "POOLER_URL=" + server.StartPooler(t, url), "ODD_SCHEMA=" + oddSchema,
 	}
-	if output, err := command.CombinedOutput(); err != nil {
-		t.Errorf("%v\n%s", err, output)
+	output, err := command.CombinedOutput()
+	if err != nil {
+		t.Fatalf("%v\n%s", err, output)
 	}
+	t.Logf("the end of the output:\n%s", output[max(0, len(output)-160):])
 }
 
 func TestCallsInNodeJS(t *testing.T) {
+	t.Parallel()
 	runCallTests(t, findTool("node"), "--test", "--test-timeout=300000", "--test-reporter=spec", "node/calls.test.js")
+}
+
+// The older packages have asyncpg, and also run the blocking calls through PgBouncer.
+func TestCallsInPython(t *testing.T) {
+	t.Parallel()
+	runPytest := func(t *testing.T, python, selection string) {
+		t.Parallel()
+		runCallTests(t, python, "-B", "-m", "pytest", "-q", "--tb=short", "-p", "no:cacheprovider", "-k", selection,
+			"python/calls")
+	}
+	t.Run("newest", func(t *testing.T) { runPytest(t, findTool("python"), "not asyncpg") })
+	t.Run("older", func(t *testing.T) {
+		runPytest(t, *olderPythonFlag, "asyncpg or (PgBouncer and not async)")
+	})
 }

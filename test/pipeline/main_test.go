@@ -18,6 +18,10 @@
 //   - A handler in each language is held across each restore, and its step fails with lease_lost.
 //   - The relays are killed during a repair, when the mailbox has some repeated rows and lacks others.
 //   - The sender's database is restored, and new rows get the numbers of earlier ones.
+//
+// Two further tests use the same services. In one, a worker's connections to its database go silent, in each language
+// and also through PgBouncer. In the other, two transactions contest a key through an ORM. The TestCalls functions run
+// the tests of the two calls in Node.js and in Python.
 package pipeline
 
 import (
@@ -30,11 +34,12 @@ import (
 )
 
 var (
-	sealmqFlag    = flag.String("sealmq", "", "the absolute path of the program sealmq")
-	goServiceFlag = flag.String("goservice", "", "the absolute path of the program that ./goservice builds")
-	toolsFlag     = flag.String("tools", "", "the directory into which packages.txt is installed")
-	seedFlag      = flag.Uint64("seed", 1, "the seed for the order of the faults and for their victims")
-	roundsFlag    = flag.Int("rounds", 1, "how often each fault occurs")
+	sealmqFlag      = flag.String("sealmq", "", "the absolute path of the program sealmq")
+	goServiceFlag   = flag.String("goservice", "", "the absolute path of the program that ./goservice builds")
+	toolsFlag       = flag.String("tools", "", "the directory into which packages.txt is installed")
+	olderPythonFlag = flag.String("older-python", "", "the program python with the packages of older-packages.txt")
+	seedFlag        = flag.Uint64("seed", 1, "the seed for the order of the faults and for their victims")
+	roundsFlag      = flag.Int("rounds", 1, "how often each fault occurs")
 )
 
 const (
@@ -44,7 +49,7 @@ const (
 )
 
 func needPrograms(t *testing.T) {
-	if *sealmqFlag == "" || *goServiceFlag == "" || *toolsFlag == "" {
+	if *sealmqFlag == "" || *goServiceFlag == "" || *toolsFlag == "" || *olderPythonFlag == "" {
 		testkit.CannotRun(t, "this test needs the programs that make test-outbox builds")
 	}
 }

@@ -218,6 +218,12 @@ def note_backoff(message: Delivery, event: Document) -> None:
     message._backoff = event.get("backoff_ms", 0) / 1000
 
 
+def set_deadlines(message: Delivery, plan: WorkPlan) -> None:
+    now = read_clock()
+    message._deadline = now + plan.time_limit
+    message._grace_ends = now + plan.own_times.time_limit + plan.own_times.grace
+
+
 def cancel_job(message: Delivery, event: Document) -> None:
     message._is_overdue = event.get("overdue", False)
     message._cancelled = True

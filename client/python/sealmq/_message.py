@@ -48,6 +48,7 @@ class Message(Delivery):
         """
         self._has_failed_nack = True
         self._transport.perform(_calls.nack(self, delay, reason, fail=fail, final=final, release=release))
+        self._is_returned = True
         self._has_failed_nack = False
 
     def extend(self, lease: Duration | None = None) -> None:

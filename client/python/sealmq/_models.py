@@ -272,7 +272,9 @@ class Delivery(Contents):
     _cancelled = False
     _is_overdue = False  # The cause of the cancellation is the time limit.
     _deadline = math.inf  # The end of its time limit, by read_clock.
+    _grace_ends = math.inf  # The end of the grace period that follows the limit which the caller has asked for.
     _backoff = 0.0  # The seconds for which a failure would delay it, if the sidecar says so.
+    _is_returned = False  # A nack has succeeded.
     _has_failed_nack = False  # A worker must not acknowledge the message then.
 
     def __init__(self, document: Document) -> None:

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterator, Mapping
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import AbstractContextManager, contextmanager, suppress
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any
 
@@ -23,6 +24,18 @@ def _pick_trace_headers(headers: Mapping[str, str]) -> dict[str, str]:
     """Return the trace among the headers of a message. A sender must not be able to make a request invalid."""
     picked = {name: headers[name] for name in ("traceparent", "tracestate") if name in headers}
     return {name: text.strip() for name, text in picked.items() if text.isascii() and text.isprintable()}
+
+
+def find_trace() -> dict[str, str]:
+    """Return the headers of OpenTelemetry's current span, or else the trace of the message that is being handled."""
+    headers: dict[str, str] = {}
+    if "opentelemetry.trace" in sys.modules:  # Otherwise the program has no span.
+        with suppress(Exception):  # A trace never fails a send.
+            from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
+
+            TraceContextTextMapPropagator().inject(headers)
+    handled = _handled.get()
+    return _pick_trace_headers(headers or (handled.headers if handled else {}))
 
 
 class Tracer:

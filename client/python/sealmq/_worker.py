@@ -313,7 +313,7 @@ class Worker:
             self._results.put((stream, result))
 
     def _run_job(self, message: Message) -> Document:
-        message._deadline = read_clock() + self._plan.time_limit
+        _jobs.set_deadlines(message, self._plan)
         around = self._plan.around
         try:
             with (

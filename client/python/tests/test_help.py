@@ -9,6 +9,8 @@ from test_released import find_options
 
 import sealmq
 import sealmq.aio
+import sealmq.aio.postgres
+import sealmq.postgres
 import sealmq.testing
 
 DOCS = Path(__file__).parents[3] / "docs" / "reference"
@@ -19,6 +21,7 @@ FUNCTIONS = [
     sealmq.Outgoing.__init__,
     sealmq.Handler.__init__,
     sealmq.testing.Cluster.connect,
+    *(f for module in (sealmq.postgres, sealmq.aio.postgres) for f in (module.send, module.handle_once)),
     *(f for cls in CLASSES for name, f in vars(cls).items() if inspect.isfunction(f) and not name.startswith("_")),
 ]
 

@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 PROMISES = Path(__file__).with_name("released.txt")
-MODULES = ["sealmq", "sealmq.aio", "sealmq.testing"]
+MODULES = ["sealmq", "sealmq.aio", "sealmq.aio.postgres", "sealmq.postgres", "sealmq.testing"]
 # This is read on import, because each test runs without the variables of SealMQ.
 IS_RELEASE = bool(os.environ.get("SEALMQ_RELEASE"))
 

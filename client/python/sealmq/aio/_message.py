@@ -38,6 +38,7 @@ class Message(Delivery):
     ) -> None:
         self._has_failed_nack = True
         await self._transport.perform(_calls.nack(self, delay, reason, fail=fail, final=final, release=release))
+        self._is_returned = True
         self._has_failed_nack = False
 
     async def extend(self, lease: Duration | None = None) -> None:

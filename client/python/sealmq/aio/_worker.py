@@ -325,7 +325,7 @@ class Worker:
         self._handling[message] = task
         if self._owner:
             self._owner.begin_job(message, self, self._plan.own_times, task.get_coro())
-        message._deadline = read_clock() + self._plan.time_limit
+        _jobs.set_deadlines(message, self._plan)
         try:
             with self._tracer.trace_handler(self._plan.mailbox, message), self.flask.surround_job():
                 if self._plan.around:

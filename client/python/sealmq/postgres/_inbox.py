@@ -1,0 +1,147 @@
+"""The rules of the receiving call, for every driver."""
+
+from __future__ import annotations
+
+import inspect
+import logging
+import math
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from typing import Any, Literal, TypeAlias, TypedDict, get_args
+
+from .._clock import read_clock
+from .._errors import NotNow, make_argument_error
+from .._models import Contents, Delivery
+from .._options import check_names
+from ._drivers import make_unfinished_error
+from ._statements import Statement, explain_setup, find_driver_error, find_state, quote_schema
+
+_log = logging.getLogger("sealmq")
+
+Isolation: TypeAlias = Literal["read committed", "repeatable read", "serializable"]
+
+
+class InboxOptions(TypedDict, total=False):
+    """The options of `handle_once`.
+
+    Attributes:
+        isolation: One of "read committed", "repeatable read" and "serializable". The default is that of the connection.
+        schema: The schema of the tables. The default is "sealmq".
+    """
+
+    isolation: Isolation | None
+    schema: str | None
+
+
+# This is claimSQL of the Go package client/postgres.
+_CLAIM = """WITH former AS MATERIALIZED (SELECT current_setting('lock_timeout') AS timeout),
+limited AS MATERIALIZED (SELECT set_config('lock_timeout', '100ms', true) FROM former),
+added AS (INSERT INTO {schema}.inbox (key) SELECT ?::text FROM limited ON CONFLICT DO NOTHING RETURNING 1)
+SELECT n, set_config('lock_timeout', timeout, true), set_config('idle_in_transaction_session_timeout', coalesce(least(
+    nullif(?::bigint, 0),
+    nullif(1000 * extract(epoch FROM current_setting('idle_in_transaction_session_timeout')::interval), 0)
+), 0)::bigint::text, true)
+FROM former, (SELECT count(*) AS n FROM added) AS counted"""
+
+_EARLY_COMMIT = "the handler must leave the commit to handle_once"
+
+FORBID_COMMIT = Statement(f"DECLARE sealmq_inbox CURSOR WITH HOLD FOR SELECT current_setting('{_EARLY_COMMIT}')")
+"""A COMMIT runs the query of such a cursor. That fails, so the inbox's row cannot commit with a part of the work."""
+
+ALLOW_COMMIT = Statement("CLOSE sealmq_inbox")
+"""It fails if the transaction has failed or has ended. The drivers would report neither at the commit."""
+
+_LOCKED_STATES = ("55P03", "40001", "40P01")
+"""A lock timeout, a serialization failure and a deadlock each need another transaction with the same key."""
+_LOCKED_DELAY = 10.0
+_MAX_IDLE_MILLISECONDS = 2**31 - 1
+
+
+class _RollBack(Exception):
+    """Ends the transaction without a commit, and the call without an error."""
+
+
+class Job:
+    """The checked arguments of a call."""
+
+    def __init__(self, message: Contents, handler: Callable[[Any], object], options: InboxOptions) -> None:
+        check_names(options, InboxOptions)
+        if not hasattr(message, "inbox_key") or not callable(handler):
+            raise TypeError("handle_once needs a database, a message and a function")
+        isolation = options.get("isolation")
+        if isolation is not None and isolation not in get_args(Isolation):
+            raise make_argument_error(f"the option isolation must be one of: {', '.join(get_args(Isolation))}")
+        self.handler = handler
+        self.set_isolation = Statement("SET TRANSACTION ISOLATION LEVEL " + isolation) if isolation else None
+        self._schema = quote_schema(options.get("schema"))
+        self._key = message.inbox_key
+        self._delivery = message if isinstance(message, Delivery) else None
+
+    def prepare_claim(self) -> Statement:
+        """Return the statement that inserts the message's key into the inbox, and counts the new rows."""
+        seconds = self._delivery._grace_ends - read_clock() if self._delivery else math.inf
+        idle = 0 if seconds == math.inf else min(math.ceil(max(seconds, 1) * 1000), _MAX_IDLE_MILLISECONDS)
+        return Statement(_CLAIM, self._schema, (self._key, idle))
+
+    def skip_returned_message(self) -> None:
+        """Roll back if the handler has asked to get the message again."""
+        if self._delivery and self._delivery._has_failed_nack:
+            raise make_argument_error("the handler has returned after its nack had failed")
+        if self._delivery and self._delivery._is_returned:
+            raise _RollBack
+
+
+def skip_duplicate(added: object) -> None:
+    if added == 0:
+        raise _RollBack
+
+
+def refuse_async_handler(handler: object) -> None:
+    if inspect.iscoroutinefunction(handler):
+        raise TypeError("the handler is async: use sealmq.aio.postgres")
+
+
+def refuse_unrun_work(returned: object) -> None:
+    if inspect.iscoroutine(returned):
+        returned.close()
+    if inspect.isawaitable(returned):
+        raise TypeError("the handler has returned work that nobody awaits: await it, with sealmq.aio.postgres")
+    if inspect.isgenerator(returned) or inspect.isasyncgen(returned):
+        raise TypeError("the handler is a generator, so its code has not run")
+
+
+@contextmanager
+def explaining_claim() -> Iterator[None]:
+    try:
+        yield
+    except Exception as error:
+        if find_state(error) in _LOCKED_STATES:
+            _log.warning(
+                "a message was postponed, because another transaction has locked its inbox key. "
+                "If its worker has lost its machine, that lasts until PostgreSQL ends the transaction"
+            )
+            raise NotNow(_LOCKED_DELAY) from error
+        if explained := explain_setup(error, "inbox"):
+            raise explained from error
+        raise
+
+
+@contextmanager
+def explaining_check() -> Iterator[None]:
+    try:
+        yield
+    except Exception as error:
+        raise make_unfinished_error() from error
+
+
+@contextmanager
+def judging_end() -> Iterator[None]:
+    """Surround the transaction. The message may be acknowledged if this ends without an exception."""
+    try:
+        yield
+    except _RollBack:
+        pass
+    except Exception as error:
+        if find_state(error) == "42704" and _EARLY_COMMIT in str(find_driver_error(error)):
+            raise make_unfinished_error() from error
+        raise

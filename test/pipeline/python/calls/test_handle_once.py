@@ -1,0 +1,279 @@
+"""The receiving call."""
+
+import asyncio
+import itertools
+import os
+import time
+from contextlib import suppress
+from functools import partial
+
+import psycopg
+import pytest
+import sealmq.aio.postgres
+import sealmq.postgres
+from sqlalchemy import exc, orm
+
+
+class Base(orm.DeclarativeBase):
+    pass
+
+
+class Charge(Base):
+    __tablename__ = "charges"
+    id: orm.Mapped[str] = orm.mapped_column(primary_key=True)
+
+
+async def charge(site, db):
+    await site.run(db, "INSERT INTO charges VALUES (gen_random_uuid())")
+    await site.send(db, "invoices", "paid")
+
+
+async def test_a_message_takes_effect_once_also_in_another_schema(site, count_rows, read_value):
+    message, odd = await site.receive(), os.environ["ODD_SCHEMA"]
+    for schema in [None, None, odd, odd]:
+        await site.handle_once(message, partial(charge, site), schema=schema)
+    async with site.transact() as db:
+        await site.send(db, "a", "", schema=odd)
+    assert count_rows() == [1, 2, 2]
+    assert read_value("SELECT key FROM sealmq.inbox") == message.inbox_key
+
+
+async def test_a_transaction_that_cannot_commit_is_neither_recorded_nor_acknowledged(site, count_rows):
+    async def raise_error(error):
+        raise error
+
+    endings = {
+        "an error of the database": lambda db: site.run(db, "SELECT 1/0"),
+        "COMMIT": lambda db: site.run(db, "COMMIT"),
+        "ROLLBACK": lambda db: site.run(db, "ROLLBACK"),
+        "a new transaction": lambda db: site.run(db, "ROLLBACK AND CHAIN"),
+        "a commit that fails": lambda db: site.run(db, "INSERT INTO charges VALUES ('twice'), ('twice')"),
+        "commit()": lambda db: site.settle(db.commit()),
+        "rollback()": lambda db: site.settle(db.rollback()),
+        "an error": lambda _: raise_error(KeyError()),
+        "psycopg's Rollback": lambda _: raise_error(psycopg.Rollback()),
+    }
+    # psycopg refuses the two methods itself, so a handler that catches that error still has its transaction.
+    harmless = ["an error", "psycopg's Rollback"] + (["commit()", "rollback()"] if site.driver == "psycopg" else [])
+
+    async def handle(end, is_caught, db):
+        await charge(site, db)
+        with suppress(*[Exception] * is_caught):
+            await end(db)
+
+    for (name, end), is_caught in itertools.product(endings.items(), [False, True]):
+        if not (is_caught and name in harmless):
+            fate, error = await site.deliver(partial(site.handle_once, handler=partial(handle, end, is_caught)))
+            assert (fate, count_rows()) == ("failed", [0, 0, 0]), (name, is_caught)
+            assert "COMMIT" not in name or "leave the commit to handle_once" in error.hint
+    fate, _ = await site.deliver(partial(site.handle_once, handler=partial(charge, site)))
+    assert (fate, count_rows()) == ("acknowledged", [1, 1, 1])
+
+
+async def test_a_lost_connection_is_not_acknowledged(site, count_rows):
+    async def handle(db):
+        await charge(site, db)
+        with suppress(Exception):
+            await site.run(db, "SELECT pg_terminate_backend(pg_backend_pid())")
+
+    fate, _ = await site.deliver(partial(site.handle_once, handler=handle))
+    assert (fate, count_rows()) == ("failed", [0, 0, 0])
+
+
+async def test_a_savepoint_lets_the_handler_go_on_after_an_error(site, count_rows):
+    async def handle(db):
+        await site.run(db, "SAVEPOINT risky")
+        with suppress(Exception):
+            await site.run(db, "SELECT 1/0")
+        await site.run(db, "ROLLBACK TO risky")
+        await charge(site, db)
+
+    await site.handle_once(await site.receive(), handle)
+    assert count_rows() == [1, 1, 1]
+
+
+async def test_a_nack_rolls_back_even_if_it_fails(site, count_rows):
+    async def handle(message, delay, db):
+        await charge(site, db)
+        with suppress(TypeError):
+            await site.settle(message.nack(delay=delay))
+
+    for delay, expected in [(60, "postponed"), ("invalid", "failed")]:
+        fate, _ = await site.deliver(lambda m, delay=delay: site.handle_once(m, partial(handle, m, delay)))
+        assert (fate, count_rows()) == (expected, [0, 0, 0])
+
+
+@pytest.mark.only("SQLAlchemy", "session")
+async def test_a_session_writes_its_changes_before_a_send_and_before_the_commit(site, count_rows):
+    async def handle(db):
+        db.add(Charge(id="before"))
+        await site.send(db, "a", "")
+        assert not db.new
+        db.add(Charge(id="after"))
+
+    async def catch_failed_flush(db):
+        db.add(Charge(id="\0"))
+        with pytest.raises((exc.DBAPIError, ValueError)):
+            await site.settle(db.flush())
+
+    message = await site.receive()
+    with pytest.raises((sealmq.InvalidRequestError, exc.InvalidRequestError)):
+        await site.handle_once(message, catch_failed_flush)
+    await site.handle_once(message, handle)
+    assert count_rows() == [1, 2, 1]
+
+
+async def test_errors_name_their_cause(site, count_rows):
+    message, handler = await site.receive(), partial(charge, site)
+    async with site.transact() as db:
+        await site.run(db, "INSERT INTO charges VALUES ('own')")
+        with pytest.raises(sealmq.InvalidRequestError, match="already open"):
+            await site.handle_once(message, handler, db)
+    with pytest.raises(sealmq.ConfigError, match="sealmq outbox init"):
+        await site.handle_once(message, handler, schema="other")
+    with pytest.raises(sealmq.InvalidRequestError, match="isolation must be"):
+        await site.handle_once(message, handler, isolation="x; DROP")
+    with pytest.raises(TypeError, match="unexpected keyword"):
+        await site.handle_once(message, handler, isolation_level="serializable")
+    with pytest.raises(TypeError, match="a message"):
+        await site.handle_once(None, handler)
+    assert count_rows() == [0, 1, 0]
+
+
+@pytest.mark.only("SQLAlchemy+psycopg, sessionmaker, PgBouncer")
+async def test_a_session_that_would_join_an_open_transaction_is_refused(site):
+    with site.pool.begin() as connection, pytest.raises(sealmq.InvalidRequestError, match="already open"):
+        await site.handle_once(await site.receive(), partial(charge, site), orm.Session(connection))
+
+
+async def test_work_that_has_not_run_is_not_committed(site, count_rows):
+    async def handle_later(db):
+        await charge(site, db)
+
+    async def forget_await(db):
+        return handle_later(db)
+
+    def generate(db):
+        yield db
+
+    message = await site.receive()
+    for handler in [lambda _: None, forget_await] if site.is_async else [handle_later, lambda db: handle_later(db)]:
+        for wrong in (handler, generate):
+            with pytest.raises(TypeError, match="the handler"):
+                await site.settle(site.calls.handle_once(site.source, message, wrong))
+    with pytest.raises(TypeError, match=f"use {site.calls.__name__}$"):
+        (sealmq.postgres if site.is_async else sealmq.aio.postgres).handle_once(site.source, message, print)
+    assert count_rows() == [0, 0, 0]
+
+
+async def test_a_locked_key_postpones_its_message(site, count_rows, caplog):
+    for isolation in ["read committed", "repeatable read", "serializable"]:
+        mailbox = await site.fill_mailbox()
+        first = await site.receive(mailbox)
+        await site.settle(first.nack(release=True))
+        caplog.clear()
+        with psycopg.connect(os.environ["DATABASE_URL"]) as other:
+            other.execute("INSERT INTO sealmq.inbox (key) VALUES (%s)", [first.inbox_key])
+            handle = partial(site.handle_once, handler=partial(charge, site), isolation=isolation)
+            fate, error = await site.deliver(handle, mailbox)
+        assert (fate, error.seconds) == ("postponed", 10)
+        assert "locked its inbox key" in caplog.text
+    assert count_rows() == [3, 0, 0]
+
+
+SETTINGS = """SELECT concat_ws(', ', current_setting('lock_timeout'), current_setting('transaction_isolation'),
+    ceil(extract(epoch FROM CAST(current_setting('idle_in_transaction_session_timeout') AS interval)) / 60))"""
+
+
+async def test_the_handler_has_no_short_lock_timeout_and_may_be_idle_for_its_limit_and_grace(site):
+    seen = []
+
+    async def read_settings(db):
+        seen.append(await site.run(db, SETTINGS))
+
+    handle = partial(site.handle_once, handler=read_settings)
+    await site.deliver(partial(handle, isolation="serializable"), time_limit=300, grace=120)
+    await site.deliver(handle, time_limit=300, grace=120, own_process=True)
+    await site.deliver(handle)
+    assert seen == ["0, serializable, 7", "0, read committed, 7", "0, read committed, 0"]
+
+
+@pytest.mark.only("psycopg, pool, autocommit")
+async def test_the_database_ends_the_transaction_of_a_job_that_hangs(site, count_rows, read_value):
+    async def hang(db):
+        await charge(site, db)
+        give_up = time.monotonic() + 60
+        while read_value("SELECT count(*) FROM pg_stat_activity WHERE state = 'idle in transaction'"):
+            assert time.monotonic() < give_up
+            time.sleep(0.1)
+
+    ended = asyncio.get_running_loop().create_future()
+
+    async def handle(message):
+        try:
+            await site.handle_once(message, hang)
+        except Exception as error:
+            ended.get_loop().call_soon_threadsafe(ended.set_result, error)
+            raise
+
+    with suppress(sealmq.UnavailableError):  # The worker ends if the sidecar is faster than the database.
+        await site.deliver(handle, time_limit=1, grace=1)
+    assert "has failed or has ended" in str(await asyncio.wait_for(ended, 90))
+    assert count_rows() == [0, 0, 0]
+
+
+@pytest.mark.only("async")
+async def test_a_time_limit_cancels_a_statement_and_rolls_back(site, count_rows):
+    async def hang(db):
+        await charge(site, db)
+        await site.run(db, "SELECT pg_sleep(60)")
+
+    fate, error = await site.deliver(partial(site.handle_once, handler=hang), time_limit=0.5)
+    assert (fate, type(error), count_rows()) == ("failed", asyncio.CancelledError, [0, 0, 0])
+
+
+@pytest.mark.only("async", "pool")
+async def test_a_cancellation_at_any_moment_leaves_psycopgs_pool_usable(site, count_rows):
+    await cancel_at_each_moment(site, count_rows)
+
+
+@pytest.mark.only("async", "SQLAlchemy")
+async def test_a_cancellation_at_any_moment_leaves_sqlalchemy_usable(site, count_rows):
+    await cancel_at_each_moment(site, count_rows)
+
+
+async def cancel_at_each_moment(site, count_rows):
+    """Cancel the call at its first wait, then at its second, and so on, until it has succeeded."""
+    await site.handle_once(await site.receive(), partial(charge, site))
+    message = await site.receive()
+    for moment in itertools.count():
+        await site.handle_once(await site.receive(), partial(charge, site))  # It opens a connection if there is none.
+        task = asyncio.ensure_future(CancelledAt(moment, site.handle_once(message, partial(charge, site))))
+        await asyncio.wait([task])
+        if not task.cancelled():
+            break
+    task.result()
+    await site.handle_once(message, partial(charge, site))
+    assert moment > 2
+    assert count_rows() == [moment + 3] * 3
+
+
+class CancelledAt:
+    """Awaits a coroutine, and cancels the task when that waits for the nth time."""
+
+    def __init__(self, moment, coroutine):
+        self._moment, self._coroutine = moment, coroutine
+
+    def __await__(self):
+        resume = partial(self._coroutine.send, None)
+        for count in itertools.count():
+            try:
+                waiting = resume()
+            except StopIteration:
+                return
+            if count == self._moment:
+                asyncio.current_task().cancel()
+            try:
+                resume = partial(self._coroutine.send, (yield waiting))
+            except BaseException as error:
+                resume = partial(self._coroutine.throw, error)
