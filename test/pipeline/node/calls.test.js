@@ -35,14 +35,21 @@ function openPg(connectionString) {
       db.release()
     }
   }
-  return { pool, transact, run: (db, sql) => db.query(sql), rollBack: (db) => db.query('ROLLBACK') }
+  const run = (db, sql) => db.query(sql)
+  return { pool, transact, run, commit: (db) => run(db, 'COMMIT'), rollBack: (db) => run(db, 'ROLLBACK') }
 }
 
 function openKnex(connection) {
   const pool = createKnex({ client: 'pg', connection, log: { warn() {} } })
   after(() => pool.destroy())
   const transact = (work) => pool.transaction(work)
-  return { pool, transact, run: async (db, sql) => db.raw(sql), rollBack: (db) => db.rollback() }
+  return {
+    pool,
+    transact,
+    run: async (db, sql) => db.raw(sql),
+    commit: (db) => db.commit(),
+    rollBack: (db) => db.rollback(),
+  }
 }
 
 /** Returns a new mailbox with one message. */
@@ -77,7 +84,7 @@ for (const [name, open, url] of [
   ['Knex', openKnex, DATABASE_URL],
 ]) {
   describe(name, () => {
-    const { pool, transact, run, rollBack } = open(url)
+    const { pool, transact, run, commit, rollBack } = open(url)
     const charge = async (db) => {
       await run(db, 'INSERT INTO charges VALUES (gen_random_uuid())')
       await send(db, 'invoices', 'paid')
@@ -137,6 +144,7 @@ for (const [name, open, url] of [
     for (const [end, fate, finish] of [
       ['an error', 'failed', () => assert.fail()],
       ['an error that was caught', 'failed', (db) => run(db, 'SELECT 1/0').catch(() => {})],
+      ['a commit of the handler', 'failed', commit],
       ['a rollback', 'failed', rollBack],
       ['a new transaction', 'failed', (db) => run(db, 'ROLLBACK; BEGIN')],
       ['a commit that fails', 'failed', (db) => run(db, "INSERT INTO charges VALUES ('twice'), ('twice')")],

@@ -23,17 +23,20 @@ export interface InboxOptions {
   schema?: string
 }
 
-// This is claimSQL of the Go package client/postgres. It also marks the transaction, for CHECK.
+// This is claimSQL of the Go package client/postgres.
 const CLAIM = `WITH former AS MATERIALIZED (SELECT current_setting('lock_timeout') AS timeout),
 limited AS MATERIALIZED (SELECT set_config('lock_timeout', '100ms', true) FROM former),
 added AS (INSERT INTO {schema}.inbox (key) SELECT ?::text FROM limited ON CONFLICT DO NOTHING RETURNING 1)
 SELECT n, set_config('lock_timeout', timeout, true), set_config('idle_in_transaction_session_timeout', coalesce(least(
   nullif(?::bigint, 0),
   nullif(1000 * extract(epoch FROM current_setting('idle_in_transaction_session_timeout')::interval), 0)
-), 0)::bigint::text, true), set_config('sealmq.has_inbox_row', 'on', true)
+), 0)::bigint::text, true)
 FROM former, (SELECT count(*) AS n FROM added) AS counted`
-// Neither driver reports the COMMIT of a transaction that has failed, or that the handler has ended.
-const CHECK = `SELECT WHERE current_setting('sealmq.has_inbox_row', true) = 'on'`
+// A COMMIT runs the query of such a cursor. That fails, so the inbox's row cannot commit with a part of the work.
+const FORBID_COMMIT = `DECLARE sealmq_inbox CURSOR WITH HOLD
+FOR SELECT current_setting('the handler must leave the commit to handleOnce')`
+// It fails if the transaction has failed or has ended. The drivers would report neither at the commit.
+const ALLOW_COMMIT = 'CLOSE sealmq_inbox'
 
 /** A lock timeout, a serialization failure and a deadlock each need another transaction with the same key. */
 const LOCKED: unknown[] = ['55P03', '40001', '40P01']
@@ -71,10 +74,10 @@ export async function handleOnce<T>(
     const query = queryOf(transaction.db, schema)
     if (isolation) await query(`SET TRANSACTION ISOLATION LEVEL ${isolation}`)
     if (!(await claimKey(query, message))) return
+    await query(FORBID_COMMIT)
     await handler(transaction.db as T)
     if (isReturned(message)) return message.signal.throwIfAborted()
-    const { rowCount } = await query(CHECK).catch((cause) => Promise.reject(explainUnfinished(cause)))
-    if (rowCount === 0) throw explainUnfinished()
+    await query(ALLOW_COMMIT).catch((cause) => Promise.reject(explainUnfinished(cause)))
     await transaction.commit()
   } finally {
     await transaction.end()
