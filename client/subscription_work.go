@@ -191,6 +191,8 @@ func (s *subscription) verdictForError(ctx context.Context, in *incoming, panick
 	case panicked:
 	case cancelled && gaveUp && !overdue:
 		return interrupted
+	case explicit && errors.Is(err, errs.ErrInboxLocked):
+		s.logAndReport("a job was postponed, because "+errs.ErrInboxLocked.Error(), in, in.message, err)
 	case !explicit || with.Err != nil:
 		s.logAndReport("a handler failed", in, in.message, err)
 	}

@@ -110,7 +110,7 @@ func (in inbox) claimKey(ctx context.Context) (isNew bool, err error) {
 	err = in.tx.queryRow(ctx, in.qualify(claimSQL), in.key, findIdleMillis(ctx)).Scan(&added, &ignored, &ignored)
 	switch findState(err) {
 	case stateLockNotAvailable, stateNotSerializable, stateDeadlock: // The last two need another transaction too.
-		locked := errs.New(client.CodeUnavailable, err, "another transaction has locked the message's inbox key")
+		locked := errs.New(client.CodeUnavailable, fmt.Errorf("%w: %w", errs.ErrInboxLocked, err), "")
 		locked.Hint = "If its worker has lost its machine, that lasts until PostgreSQL ends the transaction"
 		return false, client.NackWith(locked, client.Delay(lockedKeyDelay))
 	}
