@@ -43,7 +43,8 @@ type pipeline struct {
 	shopRelays, billingRelays []*process
 }
 
-func startPipeline(t *testing.T, seed uint64) *pipeline {
+// createPipeline starts the cluster and the databases, and none of the services' programs.
+func createPipeline(t *testing.T, seed uint64) *pipeline {
 	p := &pipeline{t: t, random: rand.New(rand.NewPCG(seed, 0)), cluster: startCluster(t)}
 	p.createDatabases()
 	for _, s := range services {
@@ -52,6 +53,12 @@ func startPipeline(t *testing.T, seed uint64) *pipeline {
 		p.cluster.run("--context", credentials, "mailbox", "create", s.owns)
 		p.cluster.setMailbox(s.owns, "lease=2s", "backoff=100ms", "backoff-max=500ms", "failures=10000")
 	}
+	p.setRetryOrder(billingMailbox)
+	return p
+}
+
+func startPipeline(t *testing.T, seed uint64) *pipeline {
+	p := createPipeline(t, seed)
 	p.shopRelays = p.createRelays("shop", p.orderServer, p.orders)
 	p.billingRelays = p.createRelays("billing", p.effectServer, p.charges)
 	p.createWorkers()
@@ -61,6 +68,27 @@ func startPipeline(t *testing.T, seed uint64) *pipeline {
 		process.start()
 	}
 	return p
+}
+
+// setRetryOrder runs the guide's command for a mailbox of billing.
+func (p *pipeline) setRetryOrder(mailbox string) {
+	arguments := readGuideCommand(p.t, "retry-order=turns")
+	arguments[slices.Index(arguments, billingMailbox)] = mailbox
+	p.cluster.run(arguments...)
+}
+
+// addBillingMailbox creates a mailbox of billing that the shop sends to. One failure makes a dead letter there.
+func (p *pipeline) addBillingMailbox(mailbox string) {
+	p.cluster.run("service", "add", "billing", "--owns", mailbox, "--out", p.cluster.credentialsOf("billing"))
+	p.cluster.run("service", "add", "shop", "--sends", mailbox, "--out", p.cluster.credentialsOf("shop"))
+	p.cluster.run("--context", p.cluster.credentialsOf("billing"), "mailbox", "create", mailbox)
+	p.cluster.setMailbox(mailbox, "lease=5s", "failures=1")
+	p.setRetryOrder(mailbox)
+}
+
+func (p *pipeline) startShopRelay() {
+	p.shopRelays = p.createRelays("shop", p.orderServer, p.orders)[:1]
+	p.shopRelays[0].start()
 }
 
 func (p *pipeline) createDatabases() {
@@ -82,7 +110,8 @@ func readGuideCommand(t *testing.T, text string) []string {
 	guide, err := os.ReadFile("../../docs/guides/outbox.md")
 	check(t, err)
 	for line := range strings.Lines(string(guide)) {
-		if arguments, found := strings.CutPrefix(line, "sealmq "); found && strings.Contains(line, text) {
+		arguments, found := strings.CutPrefix(strings.TrimSpace(line), "sealmq ")
+		if found && strings.Contains(line, text) {
 			return strings.Fields(arguments)
 		}
 	}
@@ -102,28 +131,32 @@ func (p *pipeline) createRelays(service string, server *pgtest.Server, d *databa
 	}
 }
 
+var languages = []string{"Go", "Node.js", "Python"}
+
 func (p *pipeline) createWorkers() {
+	for _, language := range languages {
+		p.addWorker("pricing", pricingMailbox, language)
+		p.addWorker("billing", billingMailbox, language, "DATABASE_URL="+p.charges.formatURL("app"))
+	}
+	p.addWorker("shop", invoiceMailbox, "Go", "DATABASE_URL="+p.invoices.formatURL("app"))
+}
+
+// addWorker creates a worker. Unless the environment has other times, they are those of docs/guides/workers.md.
+func (p *pipeline) addWorker(service, mailbox, language string, environment ...string) *worker {
 	programs := map[string][]string{
 		"Go":      {*goServiceFlag},
 		"Node.js": {findTool("node"), findSource(p.t, "node/main.ts")},
 		"Python":  {findTool("python"), "-B", findSource(p.t, "python/main.py")},
 	}
-	addWorker := func(service, mailbox, language string, d *database) {
-		environment := []string{
-			"SEALMQ_CONTEXT=" + p.cluster.credentialsOf(service), "SEALMQ_PROGRAM=" + *sealmqFlag,
-			"PYTHONPATH=" + findSource(p.t, "../../client/python"),
-		}
-		if d != nil {
-			environment = append(environment, "DATABASE_URL="+d.formatURL("app"))
-		}
-		process := newProcess(p.t, service+" in "+language, append(programs[language], mailbox), environment)
-		p.workers = append(p.workers, &worker{process: process, mailbox: mailbox})
+	defaults := []string{
+		"SEALMQ_CONTEXT=" + p.cluster.credentialsOf(service), "SEALMQ_PROGRAM=" + *sealmqFlag,
+		"PYTHONPATH=" + findSource(p.t, "../../client/python"), "LIMIT_SECONDS=300", "GRACE_SECONDS=20",
 	}
-	for _, language := range []string{"Go", "Node.js", "Python"} {
-		addWorker("pricing", pricingMailbox, language, nil)
-		addWorker("billing", billingMailbox, language, p.charges)
-	}
-	addWorker("shop", invoiceMailbox, "Go", p.invoices)
+	name := "the worker of " + mailbox + " in " + language
+	w := &worker{mailbox: mailbox}
+	w.process = newProcess(p.t, name, append(programs[language], mailbox), append(defaults, environment...))
+	p.workers = append(p.workers, w)
+	return w
 }
 
 func (p *pipeline) listDatabases() []*database { return []*database{p.orders, p.charges, p.invoices} }
@@ -133,7 +166,10 @@ func (p *pipeline) listProcesses() []*process {
 	for _, w := range p.workers {
 		all = append(all, w.process)
 	}
-	return append(all, p.producer)
+	if p.producer != nil {
+		all = append(all, p.producer)
+	}
+	return all
 }
 
 func (p *pipeline) listWorkers(mailbox string) []*worker {

@@ -11,6 +11,7 @@ import (
 	"log"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
 	"time"
 
@@ -44,11 +45,24 @@ func run(job string) error {
 	}
 	defer c.Close()
 	handlers := map[string]client.Handler{
-		"pricing.orders": func(ctx context.Context, m *client.Message) error { return priceOrder(ctx, c, m) },
-		"billing.orders": func(ctx context.Context, m *client.Message) error { return billOrder(ctx, db, m) },
-		"invoices.shop":  func(ctx context.Context, m *client.Message) error { return fileInvoice(ctx, db, m) },
+		"pricing": func(ctx context.Context, m *client.Message) error {
+			// This handler does not notice that its lease is lost, so only the step itself can stop it.
+			return priceOrder(context.WithoutCancel(ctx), c, m)
+		},
+		"billing":  func(ctx context.Context, m *client.Message) error { return billOrder(ctx, db, m) },
+		"invoices": func(ctx context.Context, m *client.Message) error { return fileInvoice(ctx, db, m) },
 	}
-	return c.Work(ctx, job, handlers[job], client.Concurrency(3), client.Use(observeHandler))
+	prefix, _, _ := strings.Cut(job, ".")
+	return c.Work(ctx, job, handlers[prefix], client.Concurrency(3), client.Use(observeHandler),
+		client.TimeLimit(readSeconds("LIMIT_SECONDS")), client.Grace(readSeconds("GRACE_SECONDS")))
+}
+
+func readSeconds(variable string) time.Duration {
+	duration, err := time.ParseDuration(os.Getenv(variable) + "s")
+	if err != nil {
+		log.Fatal(err)
+	}
+	return duration
 }
 
 func observeHandler(handle client.Handler) client.Handler {
@@ -58,8 +72,7 @@ func observeHandler(handle client.Handler) client.Handler {
 			return err
 		}
 		holdIfAsked("before", order.ID)
-		// This handler does not notice that its lease is lost, so only the step itself can stop it.
-		err := handle(context.WithoutCancel(ctx), m)
+		err := handle(ctx, m)
 		if err != nil {
 			code := client.Code("other")
 			if failure, ok := errors.AsType[*client.Error](err); ok {

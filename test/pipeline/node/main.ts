@@ -30,4 +30,5 @@ async function observeHandler(message: Message) {
   await holdIfAsked('after', id)
 }
 
-await client.work(mailbox, observeHandler, { concurrency: 3 })
+const [timeLimit, grace] = [process.env.LIMIT_SECONDS, process.env.GRACE_SECONDS].map((text) => 1000 * Number(text))
+await client.work(mailbox, observeHandler, { concurrency: 3, timeLimit, grace })

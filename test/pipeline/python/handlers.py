@@ -3,7 +3,9 @@
 import json
 
 import sealmq
+from psycopg import Connection
 from psycopg_pool import ConnectionPool
+from sealmq import postgres
 
 
 def price_order(mq: sealmq.Client, message: sealmq.Message) -> None:
@@ -14,12 +16,9 @@ def price_order(mq: sealmq.Client, message: sealmq.Message) -> None:
 
 def bill_order(pool: ConnectionPool, message: sealmq.Message) -> None:
     order = json.loads(message.body)
-    with pool.connection() as db:  # commits at its end, unless there is an exception
-        added = db.execute("INSERT INTO sealmq.inbox (key) VALUES (%s) ON CONFLICT DO NOTHING", [message.inbox_key])
-        if added.rowcount == 0:
-            return
+
+    def charge(db: Connection) -> None:
         db.execute("INSERT INTO charges (id, cents) VALUES (%s, %s)", [order["id"], order["cents"]])
-        db.execute(
-            "INSERT INTO sealmq.outbox (destination, order_key, body) VALUES (%s, %s, %s)",
-            ["invoices.>", order["customer"], message.body],
-        )
+        postgres.send(db, "invoices.>", message.body, order_key=order["customer"])
+
+    postgres.handle_once(pool, message, charge)

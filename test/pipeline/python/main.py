@@ -44,11 +44,20 @@ def observe_handler(handle: Callable[[sealmq.Message], None], message: sealmq.Me
 def main(mailbox: str) -> None:
     logging.basicConfig()
     with sealmq.connect() as mq:
+        handle: Callable[[sealmq.Message], None]
         if mailbox == "pricing.orders":
-            handle = partial(price_order, mq)
+            handle = partial(observe_handler, partial(price_order, mq))
+        elif mailbox == "billing.addresses":
+            from customers import open_sessions, record_address  # The other workers start faster without SQLAlchemy.
+
+            handle = partial(record_address, open_sessions())
         else:
-            handle = partial(bill_order, ConnectionPool(os.environ["DATABASE_URL"], min_size=3, open=True))
-        mq.work(mailbox, partial(observe_handler, handle), concurrency=3)
+            # PgBouncer may lose prepared statements. The calls must begin their own transactions in autocommit mode.
+            settings = {"prepare_threshold": None, "autocommit": True}
+            pool: ConnectionPool = ConnectionPool(os.environ["DATABASE_URL"], kwargs=settings, min_size=3, open=True)
+            handle = partial(observe_handler, partial(bill_order, pool))
+        limit, grace = float(os.environ["LIMIT_SECONDS"]), float(os.environ["GRACE_SECONDS"])
+        mq.work(mailbox, handle, concurrency=3, time_limit=limit, grace=grace, own_process=True)
 
 
 main(sys.argv[1])
