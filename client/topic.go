@@ -116,21 +116,27 @@ type Subscriber struct {
 // there is none. See [AllowOwners] for allowed. The list is the nodes' word, so check each owner with
 // [Client.BindSubscriber] before you send to it.
 func (c *Client) Subscribers(ctx context.Context, topic string, allowed ...string) ([]Subscriber, error) {
+	all, _, err := c.CheckSubscribers(ctx, topic, allowed...)
+	return all, err
+}
+
+// CheckSubscribers is like [Client.Subscribers], but also returns the matching mailboxes that [Client.Publish] would
+// skip, with the reasons. If it would skip all, they come with its error.
+func (c *Client) CheckSubscribers(ctx context.Context, topic string, allowed ...string,
+) (all []Subscriber, skipped []FanoutResult, err error) {
 	if err := c.checkUsable(ctx); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	ctx, stop := pace.WithDeadline(ctx)
 	defer stop()
 	listed, err := c.listSubscribers(ctx, topic)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	if len(listed.names) == 0 {
-		return nil, c.explainEmptyTopic(topic)
+		return nil, nil, c.explainEmptyTopic(topic)
 	}
 	check := &subscribers{c: c, allowed: allowed}
-	var all []Subscriber
-	var skipped []FanoutResult
 	for _, name := range listed.names {
 		err := c.retry(ctx, func(ctx context.Context) error {
 			return check.checkListed(ctx, name, listed.byName[name])
@@ -142,13 +148,13 @@ func (c *Client) Subscribers(ctx context.Context, topic string, allowed ...strin
 			skipped = append(skipped, FanoutResult{Mailbox: name, Err: err})
 			c.reportSkip(skipped[len(skipped)-1])
 		default:
-			return nil, err
+			return nil, nil, err
 		}
 	}
 	if len(all) == 0 {
-		return nil, allSkippedError(skipped)
+		return nil, skipped, allSkippedError(skipped)
 	}
-	return all, nil
+	return all, skipped, nil
 }
 
 // allSkippedError returns the error of a topic whose matching mailboxes were all skipped.
