@@ -121,7 +121,7 @@ func (s *Server) startProcess() (err error) {
 	if err != nil {
 		return err
 	}
-	return s.process.awaitAnswer(s.formatURL("postgres"))
+	return s.process.awaitAnswer(s.FormatURL("postgres"))
 }
 
 func (s *Server) logFile() string { return filepath.Join(s.dir, "log") }
@@ -132,7 +132,8 @@ func (s *Server) remove() {
 	os.RemoveAll(s.dir)
 }
 
-func (s *Server) formatURL(database string) string {
+// FormatURL returns the URL with which the superuser connects to a database.
+func (s *Server) FormatURL(database string) string {
 	address := url.URL{
 		Scheme: "postgres", User: url.UserPassword(superuser, s.password), Host: s.port.address(),
 		Path: "/" + database, RawQuery: "sslmode=disable",
@@ -144,8 +145,8 @@ func (s *Server) formatURL(database string) string {
 func (s *Server) CreateDatabase(tb testing.TB) string {
 	tb.Helper()
 	name := fmt.Sprintf("test%d", s.databases.Add(1))
-	Query(tb, s.formatURL("postgres"), "CREATE DATABASE "+name)
-	return s.formatURL(name)
+	Query(tb, s.FormatURL("postgres"), "CREATE DATABASE "+name)
+	return s.FormatURL(name)
 }
 
 // Stop ends the server without a checkpoint, as a crash would. [Server.Restart] starts it again.
@@ -175,6 +176,14 @@ func (s *Server) ReadLog(tb testing.TB) string {
 	return string(log)
 }
 
+// WriteDataFile writes a file into the server's data directory, such as its certificate.
+func (s *Server) WriteDataFile(tb testing.TB, name string, data []byte) {
+	tb.Helper()
+	if err := writeFile(filepath.Join(s.dataDir(), name), string(data)); err != nil {
+		tb.Fatal(err)
+	}
+}
+
 // A Backup is a copy of a server's files.
 type Backup struct{ dir string }
 
@@ -182,7 +191,7 @@ type Backup struct{ dir string }
 func (s *Server) TakeBackup(tb testing.TB) Backup {
 	tb.Helper()
 	backup := Backup{filepath.Join(s.dir, "backup-"+rand.Text())}
-	_, err := runProgram("pg_basebackup", "--dbname", s.formatURL("postgres"), "--pgdata", backup.dir,
+	_, err := runProgram("pg_basebackup", "--dbname", s.FormatURL("postgres"), "--pgdata", backup.dir,
 		"--checkpoint", "fast", "--no-sync", "--no-manifest")
 	if err != nil {
 		tb.Fatal(err)
