@@ -2,16 +2,26 @@ package outbox
 
 import (
 	"context"
+	"maps"
 	"time"
 )
+
+// runLongWork runs a transaction of an operator, which may take its time and must see all rows.
+func (d *Database) runLongWork(ctx context.Context, work func(transaction) error) error {
+	return d.transact(ctx, func(tx transaction) error {
+		for _, step := range []func() error{tx.allowLongScans, tx.allowLongWaits, tx.checkRowSecurity} {
+			if err := step(); err != nil {
+				return err
+			}
+		}
+		return work(tx)
+	})
+}
 
 // command runs an operator's change of the rows or the history. It ends the relay's term, so that no lane goes on from
 // a position that the change has made void.
 func (d *Database) command(ctx context.Context, change func(transaction, *state) error) error {
-	return d.transact(ctx, func(tx transaction) error {
-		if err := tx.allowLongScans(); err != nil {
-			return err
-		}
+	return d.runLongWork(ctx, func(tx transaction) error {
 		// The lanes' shared locks would keep overtaking a lock of the row.
 		if _, err := tx.exec(`LOCK TABLE {schema}.outbox_state IN EXCLUSIVE MODE`); err != nil {
 			return err
@@ -37,8 +47,9 @@ type Selection struct {
 	ID          int64
 }
 
-// selectionSQL selects the rows of a [Selection], whose fields are the first two arguments.
-const selectionSQL = `($1 = '' OR $1 IN (destination, topic)) AND ($2::bigint = 0 OR id = $2)`
+// selectionSQL selects the rows of a [Selection], whose fields are the first two arguments. For a mailbox, the
+// planner drops the comparison with the topic, and can use the primary key of outbox.
+const selectionSQL = `($1 = '' OR destination = $1 OR topic = $1 AND $1 ~ '[*>]') AND ($2::bigint = 0 OR id = $2)`
 
 // orphanedSQL selects the rows for a mailbox that a lane has found missing or replaced. That includes those which
 // are not held themselves, because they came behind a held row.
@@ -69,39 +80,47 @@ func (d *Database) Retry(ctx context.Context, rows Selection, may Consent) (chan
 	return changed, err
 }
 
-// Dropped counts the rows that [Database.Drop] has deleted.
-type Dropped struct{ Waiting, Sent int64 }
-
-// Drop deletes the selected rows, whether they wait or were sent. With onlyHeld, it deletes only held ones.
-func (d *Database) Drop(ctx context.Context, rows Selection, onlyHeld bool) (n Dropped, err error) {
-	err = d.command(ctx, func(tx transaction, _ *state) (err error) {
-		n.Waiting, err = tx.exec(`DELETE FROM {schema}.outbox WHERE `+selectionSQL+`
-			AND (NOT $3 OR held OR `+orphanedSQL+`)`, rows.Destination, rows.ID, onlyHeld)
-		if err == nil && !onlyHeld {
-			n.Sent, err = tx.exec(`DELETE FROM {schema}.outbox_sent WHERE `+selectionSQL, rows.Destination, rows.ID)
-		}
-		return err
-	})
-	return n, err
-}
-
 // Resent describes the rows that wait again after [Database.Resend].
 type Resent struct {
-	Rows int64
+	Rows  int64
+	Twice int64 // of these, those that a former service has sent
 	// PrunedUntil is the time until which rows were already pruned, if that is within the chosen period.
 	PrunedUntil time.Time
 }
 
-// Resend makes the rows that were sent since a time wait again, for one destination unless that is empty.
+// Resend makes the rows that were sent since a time wait again, for one destination unless that is empty. That ends a
+// loss which consists of kept rows only.
 func (d *Database) Resend(ctx context.Context, since time.Time, destination string) (resent Resent, err error) {
 	err = d.command(ctx, func(tx transaction, s *state) error {
 		if s.hasPrunedSince(since) {
 			resent.PrunedUntil = s.prunedUntil
 		}
+		former, err := tx.countKeptRows(Period{since, s.history.findFormerEnd()}, destination)
+		if err != nil {
+			return err
+		}
+		resent.Twice = former.count
 		resent.Rows, err = tx.moveSentBack(since, destination)
-		return err
+		if err != nil || former.count == 0 {
+			return err
+		}
+		return tx.narrowLoss(s)
 	})
 	return resent, err
+}
+
+// narrowLoss reduces the loss to the pruned rows, if none of its kept rows is left.
+func (t transaction) narrowLoss(s *state) error {
+	loss := &s.history.Loss
+	lacking, err := t.countLackingRows(&s.history)
+	switch {
+	case err != nil || lacking.count > 0:
+	case s.hasPrunedSince(loss.From):
+		loss.Until = earlier(loss.Until, s.prunedUntil)
+	default:
+		*loss = Period{}
+	}
+	return err
 }
 
 // AcceptLoss clears the loss that [Status] reports, and returns it. It is zero if there was none.
@@ -113,17 +132,40 @@ func (d *Database) AcceptLoss(ctx context.Context) (loss Period, err error) {
 	return loss, err
 }
 
+// Accepted is the result of [Database.AcceptTarget].
+type Accepted struct {
+	Target   Target // zero if no relay has refused one
+	Repeated int64
+	Twice    int64 // the repeated and waiting rows that another service may have sent already
+}
+
 // AcceptTarget lets the relays send to the target that one of them has refused, and repeats the rows that were sent
-// since a time. It returns that target, which is zero if there was none.
-func (d *Database) AcceptTarget(ctx context.Context, since time.Time) (target Target, repeated int64, err error) {
-	err = d.command(ctx, func(tx transaction, s *state) error {
-		if target = s.history.Offered; target == (Target{}) {
+// since a time. If that is zero, it repeats all kept rows, or none if only the service has changed.
+func (d *Database) AcceptTarget(ctx context.Context, since time.Time) (a Accepted, err error) {
+	err = d.command(ctx, func(tx transaction, s *state) (err error) {
+		h := &s.history
+		known := h.Target
+		if a = (Accepted{Target: h.Offered}); a.Target == (Target{}) {
 			return nil
 		}
-		s.history.Left = nil
-		err := tx.moveToTarget(s, target, since)
-		repeated = s.history.Repair.Rows
-		return err
+		if a.Twice, err = tx.countTwice(h, since); err != nil {
+			return err
+		}
+		if !known.HasClusterOf(a.Target) {
+			maps.DeleteFunc(h.Left, func(key uint64, _ time.Time) bool { return key != formerServices })
+		}
+		h.Target, h.Offered = a.Target, Target{}
+		if !known.HasClusterOf(a.Target) || !since.IsZero() {
+			s.notePrunedRows(since)
+			if err := tx.repeatRows(s, since); err != nil {
+				return err
+			}
+			a.Repeated = h.Repair.Rows
+		}
+		if known.Service == a.Target.Service {
+			return nil
+		}
+		return tx.markKeptRowsAsFormer(h)
 	})
-	return target, repeated, err
+	return a, err
 }

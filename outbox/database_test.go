@@ -75,6 +75,9 @@ func TestPrintedSQLCreatesTheSameOutbox(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	if strings.ContainsAny(sql, "?%") {
+		t.Error("a migration tool would take a character of the SQL for a parameter")
+	}
 	pgtest.Query(t, url, sql)
 	if created, err := openDatabase(t, url).Init(t.Context(), Roles{}); created || err != nil {
 		t.Errorf("after the printed SQL: %t, %v", created, err)

@@ -8,11 +8,16 @@
 // The relay that holds the lease works in a term (term.go). A term polls for the rows of transactions that have ended
 // since its last poll, and passes their range of numbers to one lane for each destination. A mailbox's lane sends its
 // rows in batches (lane_mailbox.go). A topic's lane replaces each row by a copy for each subscriber (lane_topic.go).
+// Each minute, a sweep finds the rows that no poll can (poll.go).
 //
 // Invariants:
 //
-//   - Positions exist only in the memory of a term. Every command of an operator, every error of the database and every
-//     restore ends the term, and the next one starts from the tables.
+//   - Positions exist only in the memory of a term. Every command of an operator and every restore ends the term, and
+//     the next one starts from the tables. So does an error of the database, unless it concerns only the rows of one
+//     lane or the pruning. That part then tries again, and notes its trouble for the status (trouble.go).
+//   - No lock outlives a dead relay for long. The server ends an idle transaction, and another relay ends one that has
+//     stopped in the midst of a statement (locks.go).
+//   - Only a person makes one service repeat the rows of another (former.go).
 //   - Every transaction of a term checks that the term is the present one, and one that writes keeps it from ending.
 //   - A lane reads only rows that its last poll could see, in the order of their numbers. It sends a batch through one
 //     sender, which stops a key at its first failure. Whatever relays have sent is therefore a prefix of each key.

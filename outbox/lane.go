@@ -6,7 +6,9 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
+	"unicode"
 
 	"github.com/jackc/pgx/v5"
 
@@ -59,6 +61,7 @@ type lane struct {
 	rest  span // may have rows to send
 	limit int  // of the next batch's rows
 	pause time.Duration
+	shown string // the detail of the last stall that the lane has stored
 
 	// Of a mailbox:
 	binding *client.Binding
@@ -66,9 +69,13 @@ type lane struct {
 	strict  bool
 	closing sync.WaitGroup // the last attempt, if all its rows are stored
 	closed  int64          // the highest number in that attempt
+	// isClosing keeps the lane from being forgotten, because a new one would send the rows of that attempt again.
+	isClosing atomic.Bool
 
 	// Of a topic:
-	missing map[string][]byte // see loadMissingSubscribers
+	missing       map[string][]byte // see loadMissingSubscribers
+	storedSkips   []string
+	skipsStoredAt time.Time
 }
 
 // A stall is a reason why a row, and with it its whole lane, must try again later.
@@ -79,7 +86,7 @@ type stall struct {
 
 func (s *stall) Error() string { return s.cause.Error() }
 
-// run relays batches until no row is left. An error of the database ends the term.
+// run relays batches until no row is left. An error of the database ends the term, unless it concerns rows.
 func (l *lane) run() {
 	for l.takeNews() {
 		err := l.relayBatch()
@@ -90,6 +97,37 @@ func (l *lane) run() {
 			l.end(err)
 		}
 	}
+}
+
+// write is like that of the term, but waits out a fault of the lane's rows.
+func (l *lane) write(work func(transaction) error) error {
+	return l.retryTransaction(func() error { return l.term.write(work) })
+}
+
+// read is like that of the term, but waits out a fault of the lane's rows.
+func (l *lane) read(prepare func(*snapshotRead)) error {
+	return l.retryTransaction(func() error { return l.term.read(prepare) })
+}
+
+// retryTransaction repeats a transaction for as long as it fails because of its rows. The other lanes go on.
+func (l *lane) retryTransaction(run func() error) error {
+	err := run()
+	if !concernsRows(err) {
+		return err
+	}
+	p := fail.Explain(err)
+	l.Log.Warn("the database holds up the rows of a destination; see sealmq outbox status", "code", p.Code,
+		"error", p.Message, "hint", p.Hint)
+	for pause := minPause; concernsRows(err); pause = min(2*pause, maxPause) {
+		l.breakDeadLocks(l.stopping, err)
+		l.storeTroubleOfPart(l.destination, err)
+		if err := l.awaitRetry(pause); err != nil {
+			return err
+		}
+		err = run()
+	}
+	l.storeTroubleOfPart(l.destination, nil)
+	return err
 }
 
 // takeNews adds the rows of the latest polls. If there is nothing to do, it marks the lane as idle and returns false.
@@ -189,9 +227,18 @@ func (l *lane) markRow(tx transaction, r *row, cause error, held bool) error {
 	return err
 }
 
+// describeProblem returns an error as ASCII, which a database can store whatever its encoding.
 func describeProblem(cause error) (code, detail string) {
 	p := fail.Explain(cause)
-	return p.Code, strings.TrimSpace(p.Message + "\n" + p.Hint)
+	return p.Code, strings.Map(func(r rune) rune {
+		switch {
+		case r > 0 && r <= unicode.MaxASCII:
+			return r
+		case unicode.IsSpace(r):
+			return ' '
+		}
+		return '?'
+	}, strings.TrimSpace(p.Message+"\n"+p.Hint))
 }
 
 // waitOut records a stall and pauses. The first attempt does not count, because it may only have had an old binding.
@@ -199,14 +246,22 @@ func (l *lane) waitOut(s *stall) error {
 	if err := l.checkIncarnation(); err != nil || l.stopping.Err() != nil {
 		return err
 	}
-	if code, _ := describeProblem(s.cause); l.pause > 0 && code != s.row.problem {
+	code, detail := describeProblem(s.cause)
+	// The detail of skipped subscribers names the mailboxes, so it must stay up to date.
+	if l.pause > 0 && (code != s.row.problem || code == problemSkipped && detail != l.shown) {
 		if err := l.write(func(tx transaction) error { return l.markRow(tx, s.row, s.cause, false) }); err != nil {
 			return err
 		}
+		l.shown = detail
 		l.Log.Warn("a destination takes no rows; see sealmq outbox status", "code", code)
 	}
 	l.binding, l.limit, l.pause = nil, minBatchRows, min(max(2*l.pause, minPause), maxPause)
-	if err := beat.Sleep(l.stopping, l.pause); err != nil {
+	return l.awaitRetry(l.pause)
+}
+
+// awaitRetry pauses, and then waits for the lane's turn among all that are in trouble.
+func (l *lane) awaitRetry(pause time.Duration) error {
+	if err := beat.Sleep(l.stopping, pause); err != nil {
 		return err
 	}
 	return l.retries.Wait(l.stopping)

@@ -57,8 +57,10 @@ func (l *lane) sendToMailbox(rows []*row) error {
 		r.body, r.headers = nil, nil
 	}
 	l.closing.Add(1)
+	l.isClosing.Store(true)
 	l.sending.Go(func() {
 		defer l.closing.Done()
+		defer l.isClosing.Store(false)
 		if err := l.recordResults(a, results); err != nil {
 			l.end(err)
 		}
@@ -208,6 +210,7 @@ func (l *lane) recordResults(a *attempt, results []result) error {
 	}
 	held := map[string]int64{}
 	err := l.write(func(tx transaction) error {
+		clear(held)
 		for i, result := range results {
 			if !holdsRow(result.err) {
 				continue

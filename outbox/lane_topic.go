@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -20,8 +21,8 @@ const (
 // with their IDs. Each gets further copies until a listing shows it, or it has no copy left. A subscriber that a
 // restore has undone thus misses no later row.
 func (t *term) loadMissingSubscribers(tx transaction) error {
-	rows, _ := tx.Query(tx.ctx, qualify(`SELECT DISTINCT ON (topic, destination) topic, destination, mailbox_id
-		FROM {schema}.outbox WHERE topic IS NOT NULL AND created_at < $1`, tx.schema), t.repairedAt)
+	rows := tx.query(`SELECT DISTINCT ON (topic, destination) topic, destination, mailbox_id
+		FROM {schema}.outbox WHERE topic IS NOT NULL AND created_at < $1`, t.repairedAt)
 	var topic, mailbox string
 	var id []byte
 	_, err := pgx.ForEachRow(rows, []any{&topic, &mailbox, &id}, func() error {
@@ -42,7 +43,10 @@ func (t *term) loadMissingSubscribers(tx transaction) error {
 func (l *lane) copyToSubscribers(rows []*row) error {
 	ctx, stop := context.WithTimeout(l.stopping, requestTimeout)
 	defer stop()
-	listed, err := l.client.Subscribers(ctx, l.destination, l.Owners...)
+	listed, skipped, err := l.client.CheckSubscribers(ctx, l.destination, l.Owners...)
+	if l.RequireAll && len(skipped) > 0 {
+		err = explainSkipped(skipped)
+	}
 	if err != nil {
 		return &stall{rows[0], err}
 	} else if err := l.checkIncarnation(); err != nil {
@@ -52,6 +56,10 @@ func (l *lane) copyToSubscribers(rows []*row) error {
 	if err != nil {
 		return err
 	}
+	skipped = slices.DeleteFunc(skipped, func(s client.FanoutResult) bool {
+		return slices.Contains(mailboxes, s.Mailbox)
+	})
+	mustStoreSkips := len(skipped) > 0 && !l.areSkipsStored(skipped)
 	bytes := 0
 	for i, r := range rows {
 		if bytes += len(r.body) * len(mailboxes); i > 0 && (bytes > maxCopyBytes || i*len(mailboxes) >= maxCopies) {
@@ -63,17 +71,30 @@ func (l *lane) copyToSubscribers(rows []*row) error {
 		if len(rows[0].body)*len(mailboxes) > maxCopyBytes {
 			tx.timeout.Stop()
 		}
-		_, err := tx.exec(`
+		copies, err := tx.exec(`
 			WITH copied AS (DELETE FROM {schema}.outbox WHERE `+chosenRowsSQL+` RETURNING *)
 			INSERT INTO {schema}.outbox (destination, mailbox_id, topic, id, token, created_at, `+contentColumns+`)
 			OVERRIDING SYSTEM VALUE SELECT s.name, s.mailbox_id, $1, id, token, created_at, `+contentColumns+`
 			FROM copied, unnest($4::text[], $5::bytea[]) AS s (name, mailbox_id)`,
 			chooseRows(l.destination, rows, mailboxes, ids)...)
-		return err
+		if err == nil && copies < int64(len(rows)*len(mailboxes)) {
+			err = tx.checkRowsAreGone(l.destination, rows)
+		}
+		if err != nil || !mustStoreSkips {
+			return err
+		}
+		return tx.updateHistory(func(s *state) bool {
+			s.addSkips(l.destination, skipped)
+			return true
+		})
 	})
 	if err != nil {
 		return err
 	}
+	if mustStoreSkips {
+		l.storedSkips, l.skipsStoredAt = listMailboxes(skipped), time.Now()
+	}
+	l.metrics.skipped.Add(float64(len(rows) * len(skipped)))
 	l.advancePast(rows[len(rows)-1])
 	l.limit = min(l.limit, max(maxCopies/len(mailboxes), minBatchRows))
 	return nil

@@ -19,7 +19,7 @@ const statusFresh, statusTimeout = 5 * time.Second, 8 * time.Second
 type metrics struct {
 	registry                        *prometheus.Registry
 	sent, duplicates, expired, held prometheus.Counter
-	repairs                         prometheus.Counter
+	repairs, skipped                prometheus.Counter
 	active                          prometheus.Gauge
 }
 
@@ -34,11 +34,14 @@ func newMetrics(db *Database) *metrics {
 		repairs: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "sealmq_outbox_repairs_total", Help: "Restores that this relay has repaired.",
 		}),
+		skipped: prometheus.NewCounter(prometheus.CounterOpts{
+			Name: "sealmq_outbox_skipped_copies_total", Help: "Copies of topics' rows that subscribers have not got.",
+		}),
 		active: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "sealmq_outbox_active", Help: "1 if this relay holds the lease.",
 		}),
 	}
-	m.registry.MustRegister(rows, m.repairs, m.active, &statusCollector{db: db}, collectors.NewGoCollector(),
+	m.registry.MustRegister(rows, m.repairs, m.skipped, m.active, &statusCollector{db: db}, collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return m
 }
@@ -74,7 +77,10 @@ func (c *statusCollector) Collect(to chan<- prometheus.Metric) {
 	if time.Since(c.readAt) > statusFresh {
 		ctx, stop := context.WithTimeout(context.Background(), statusTimeout)
 		defer stop()
-		c.status, c.err = c.db.ReadStatus(ctx)
+		c.err = c.db.transact(ctx, func(tx transaction) (err error) {
+			c.status, _, err = tx.readBacklog()
+			return err
+		})
 		c.readAt = time.Now()
 	}
 	report := func(d *prometheus.Desc, value float64) {

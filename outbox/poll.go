@@ -2,6 +2,7 @@ package outbox
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -30,34 +31,58 @@ func (t *term) keepPolling() error {
 	if err := t.adoptRows(); err != nil {
 		return err
 	}
-	snapshot, err := t.wakeAllLanes()
-	for lastCleanUp := time.Now(); err == nil && beat.Sleep(t.stopping, t.Poll) == nil; {
+	snapshot, err := t.sweep()
+	for sweptAt := time.Now(); err == nil && beat.Sleep(t.stopping, t.Poll) == nil; {
 		if err := cmp.Or(t.checkIncarnation(), t.checkCluster()); err != nil {
 			return err
 		}
 		snapshot, err = t.poll(snapshot)
-		if time.Since(lastCleanUp) > time.Minute {
+		if err == nil && time.Since(sweptAt) > t.sweepEvery {
 			t.forgetIdleLanes()
-			lastCleanUp = time.Now()
+			snapshot, err = t.sweep()
+			sweptAt = time.Now()
 		}
 	}
 	return err
 }
 
-// adoptRows prepares the rows that were there before the term. Rows from a dump can have the transaction IDs of another
-// server, which no snapshot would show yet.
+// allowBacklogScans lets a transaction read all waiting rows. It keeps a timeout, because the lease can be renewed on
+// other connections while this one is silent.
+func (t *term) allowBacklogScans(tx transaction) error {
+	err := tx.allowLongScans()
+	tx.timeout.Reset(t.db.timeout << t.timedOutTerms)
+	return err
+}
+
+// adoptRows prepares the rows that were there before the term.
 func (t *term) adoptRows() error {
 	return t.db.transact(t.stopping, func(tx transaction) error {
 		if err := t.lockTerm(tx); err != nil {
 			return err
 		}
-		if err := tx.allowLongScans(); err != nil {
+		if err := t.allowBacklogScans(tx); err != nil {
 			return err
 		}
 		if err := tx.closeAttempts(""); err != nil {
 			return err
 		}
-		_, err := tx.exec(`UPDATE {schema}.outbox SET xid = pg_current_xact_id()
+		return t.loadMissingSubscribers(tx)
+	})
+}
+
+// sweep wakes the lanes of all waiting rows, and returns the snapshot for the next poll. It is the first poll of a
+// term. Later, it finds the rows that came by a dump or by replication, or were changed while the triggers were off.
+func (t *term) sweep() (snapshot string, err error) {
+	var hazards []Notice
+	err = t.db.transact(t.stopping, func(tx transaction) (err error) {
+		if err := tx.checkRowSecurity(); err != nil {
+			return err
+		}
+		if err := t.allowBacklogScans(tx); err != nil {
+			return err
+		}
+		// No snapshot shows the transaction IDs that another server has reached before this one.
+		_, err = tx.exec(`UPDATE {schema}.outbox SET xid = pg_current_xact_id()
 			WHERE NOT pg_visible_in_snapshot(xid, pg_current_snapshot())`)
 		if err != nil {
 			return err
@@ -65,31 +90,48 @@ func (t *term) adoptRows() error {
 		if err := advanceSequence(tx); err != nil {
 			return err
 		}
-		return t.loadMissingSubscribers(tx)
+		hazards, err = tx.listHazards()
+		return err
 	})
+	if err != nil {
+		return "", err
+	}
+	t.logNewHazards(hazards)
+	return t.wakeAllLanes()
 }
 
-// advanceSequence keeps new rows behind the kept ones, if a TRUNCATE or a move to another server has set the numbers
-// back.
+func (t *term) logNewHazards(hazards []Notice) {
+	for _, h := range hazards {
+		if !slices.Contains(t.hazards, h) {
+			t.Log.Warn("a setting of the database endangers the rows", "code", h.Code, "hint", h.Text)
+		}
+	}
+	t.hazards = hazards
+}
+
+// advanceSequence keeps new rows behind the waiting and the kept ones, if a TRUNCATE or a move to another server has
+// set the numbers back.
 func advanceSequence(tx transaction) error {
 	_, err := tx.exec(`SELECT setval($1::text::regclass, max(id))
-		FROM (SELECT id FROM {schema}.outbox_sent ORDER BY sent_at DESC LIMIT 10000) AS newest
+		FROM (
+			(SELECT id FROM {schema}.outbox_sent ORDER BY sent_at DESC LIMIT 10000)
+			UNION ALL SELECT id FROM {schema}.outbox
+		) AS newest
 		HAVING max(id) > (SELECT last_value - (NOT is_called)::int FROM {schema}.outbox_id_seq)`,
 		tx.schema+".outbox_id_seq")
 	return err
 }
 
-// wakeAllLanes is the first poll of a term. It reads the whole backlog.
+// wakeAllLanes reads the whole backlog.
 func (t *term) wakeAllLanes() (snapshot string, err error) {
 	err = t.db.transact(t.stopping, func(tx transaction) error {
-		if err := tx.allowLongScans(); err != nil {
+		if err := t.allowBacklogScans(tx); err != nil {
 			return err
 		}
 		if err := tx.queryRow(`SELECT pg_current_snapshot()::text`).Scan(&snapshot); err != nil {
 			return err
 		}
-		rows, _ := tx.Query(tx.ctx, qualify(`SELECT destination, min(id), max(id) FROM {schema}.outbox
-			GROUP BY destination`, tx.schema))
+		rows := tx.query(`SELECT destination, min(id), max(id) FROM {schema}.outbox GROUP BY destination`)
 		return t.wakeLanes(rows, snapshot)
 	})
 	return snapshot, err

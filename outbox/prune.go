@@ -1,9 +1,12 @@
 package outbox
 
 import (
+	"cmp"
+	"errors"
 	"time"
 
 	"github.com/sealmq/sealmq/internal/sys/beat"
+	"github.com/sealmq/sealmq/manage/fail"
 )
 
 const (
@@ -11,50 +14,61 @@ const (
 	pruneBatchRows = 2000
 )
 
-// keepPruning deletes the sent rows that are older than Keep, until the relay stops. It pauses while the cluster is in
-// trouble, because a restore may follow.
+// keepPruning removes what must not stay, until the relay stops. If the database refuses that, the rows still leave.
 func (t *term) keepPruning() {
-	var from time.Time // Dead rows before this need not be read again.
+	var from time.Time           // Dead rows before this need not be read again.
+	var retryPause time.Duration // zero unless the last pass has failed
 	for t.stopping.Err() == nil {
-		pruned := 0
-		if t.client.Health().Err == nil && t.checkIncarnation() == nil {
-			var err error
-			if pruned, err = t.pruneBatch(&from); err != nil {
-				t.end(err)
-			}
+		err := t.expireStuckRows()
+		if !errors.Is(err, errTermEnded) {
+			err = errors.Join(err, t.pruneSentRows(&from), t.pruneSkips(), t.scrubKeptRows())
 		}
-		if pruned < pruneBatchRows {
-			if err := t.expireHeldRows(); err != nil {
-				t.end(err)
-			}
-			beat.Sleep(t.stopping, pruneEvery)
+		if t.stopping.Err() != nil {
+			return
 		}
+		if errors.Is(err, errTermEnded) {
+			t.end(errTermEnded)
+			return
+		}
+		if err != nil && retryPause == 0 {
+			p := fail.Explain(err)
+			t.Log.Warn("old rows cannot be deleted", "code", p.Code, "error", p.Message, "hint", p.Hint)
+		}
+		t.breakDeadLocks(t.stopping, err)
+		t.storeTroubleOfPart(pruning, err)
+		retryPause = min(max(2*retryPause, time.Second), pruneEvery)
+		if err == nil {
+			retryPause = 0
+		}
+		beat.Sleep(t.stopping, cmp.Or(retryPause, pruneEvery))
 	}
 }
 
-// expireHeldRows sets aside the held rows whose TTL has passed, which no lane reads. If there are any, the tables'
-// trigger ends the term, and the rows behind them go on.
-func (t *term) expireHeldRows() error {
-	var expired int64
-	err := t.write(func(tx transaction) (err error) {
-		expired, err = tx.exec(`
-			WITH moved AS (DELETE FROM {schema}.outbox WHERE held AND ` + ttlLeftSQL + ` <= 0 RETURNING *)
-			INSERT INTO {schema}.outbox_sent (` + keptColumns + `, sent_at, expired)
-			SELECT ` + keptColumns + `, now(), true FROM moved`)
-		return err
-	})
-	if err != nil || expired == 0 {
-		return err
+// pruneSentRows deletes the sent rows that are older than Keep. It does nothing while the cluster is in trouble,
+// because a restore may follow.
+func (t *term) pruneSentRows(from *time.Time) error {
+	for t.stopping.Err() == nil && t.client.Health().Err == nil && t.checkIncarnation() == nil {
+		pruned, err := t.pruneBatch(from)
+		if err != nil || pruned < pruneBatchRows {
+			return err
+		}
 	}
-	t.metrics.expired.Add(float64(expired))
-	return errTermEnded
+	return nil
+}
+
+// pruneSkips forgets the subscribers that were last skipped before Keep.
+func (t *term) pruneSkips() error {
+	return t.write(func(tx transaction) error {
+		return tx.updateHistory(func(s *state) bool { return s.history.forgetSkips(s.now.Add(-t.Keep)) })
+	})
 }
 
 // pruneBatch deletes the oldest sent rows, and advances from. Both the cluster's clock and the database's must find a
 // row old enough.
 func (t *term) pruneBatch(from *time.Time) (pruned int, err error) {
+	var last *time.Time
 	err = t.write(func(tx transaction) error {
-		var last, lastSent *time.Time
+		var lastSent *time.Time
 		err := tx.queryRow(`
 			WITH pruned AS (
 				DELETE FROM {schema}.outbox_sent WHERE ctid = ANY (ARRAY (
@@ -67,9 +81,11 @@ func (t *term) pruneBatch(from *time.Time) (pruned int, err error) {
 		if err != nil || pruned == 0 {
 			return err
 		}
-		*from = *last
 		_, err = tx.exec(`UPDATE {schema}.outbox_state SET pruned_until = greatest(pruned_until, $1)`, lastSent)
 		return err
 	})
+	if err == nil && pruned > 0 {
+		*from = *last
+	}
 	return pruned, err
 }

@@ -28,13 +28,24 @@ const (
 // stopGrace is how long the batches that are under way have when the relay stops.
 const stopGrace = 5 * time.Second
 
+// settleTime is how long a term must last before the relay is ready again, if the last one has failed.
+const settleTime = 2 * time.Second
+
+// sweepEvery is the pause between two searches for the rows that the polls cannot find.
+const sweepEvery = time.Minute
+
+// maxDoublings limits the time for a scan of the backlog to about an hour.
+const maxDoublings = 7
+
 // Config has the settings of a [Relay].
 type Config struct {
 	Keep   time.Duration // how long sent rows stay
 	Lease  time.Duration // how long a dead replica keeps the others waiting
 	Poll   time.Duration // the pause between two polls
 	Owners []string      // subscribers that need no title; see [client.AllowOwners]
-	Log    *slog.Logger
+	// RequireAll makes a topic's row wait instead of skipping a subscriber.
+	RequireAll bool
+	Log        *slog.Logger
 }
 
 // Relay sends the rows of an outbox. Of all relays of one outbox, only the holder of the lease does.
@@ -45,17 +56,24 @@ type Relay struct {
 	id      [16]byte
 	metrics *metrics
 	trouble atomic.Pointer[string] // why the relay is not ready; nil if it is
+
+	sweepEvery    time.Duration
+	hasFailedTerm bool   // the last term has ended with an error
+	timedOutTerms int    // each doubles the time for a scan of the backlog, so that any size succeeds in the end
+	logged        string // the message of the last trouble in the log
+	loggedAt      time.Time
 }
 
 // NewRelay returns a relay that sends with a service's client, which may still be connecting.
 func NewRelay(db *Database, c *client.Client, config Config) *Relay {
-	r := &Relay{Config: config, db: db, client: c, metrics: newMetrics(db)}
+	r := &Relay{Config: config, db: db, client: c, metrics: newMetrics(db), sweepEvery: sweepEvery}
 	rand.Read(r.id[:])
 	r.trouble.Store(new("starting"))
 	return r
 }
 
-// Run relays until ctx is done. It fails only if the first answer of the database shows that it is unfit.
+// Run relays until ctx is done. It fails if the first answer of the database shows that it is unfit, and whenever the
+// database refuses a login, because only a new process gets a new environment.
 func (r *Relay) Run(ctx context.Context) error {
 	if err := r.awaitDatabase(ctx); err != nil || ctx.Err() != nil {
 		return err
@@ -66,10 +84,25 @@ func (r *Relay) Run(ctx context.Context) error {
 		if errors.Is(err, errTermEnded) || ctx.Err() != nil {
 			continue
 		}
+		if hasCode(err, codeUnauthenticated) {
+			return err
+		}
 		r.noteTrouble(err)
+		if err != nil {
+			r.stepAside(ctx, err)
+		}
 		beat.Sleep(ctx, min(r.Lease/4, time.Second))
 	}
 	return nil
+}
+
+// stepAside lets another replica try what this one has failed at, and tells the status why.
+func (r *Relay) stepAside(ctx context.Context, cause error) {
+	r.releaseLease(ctx)
+	r.breakDeadLocks(ctx, cause)
+	if !errors.Is(cause, errOtherTarget) { // The history has the offered target.
+		r.storeTrouble(ctx, cause)
+	}
 }
 
 // awaitDatabase waits until the database answers, and checks the tables.
@@ -79,7 +112,7 @@ func (r *Relay) awaitDatabase(ctx context.Context) error {
 			_, err := tx.readState("")
 			return err
 		})
-		if ctx.Err() == nil && (err == nil || fail.Explain(err).Code != "unreachable") {
+		if ctx.Err() == nil && !hasCode(err, codeUnreachable) && !hasCode(err, codeLocked) {
 			return err
 		}
 		r.noteTrouble(err)
@@ -88,35 +121,26 @@ func (r *Relay) awaitDatabase(ctx context.Context) error {
 	return nil
 }
 
-// noteTrouble sets the relay's readiness, and logs a change. err may be nil.
-func (r *Relay) noteTrouble(err error) {
-	if err == nil {
-		if r.trouble.Swap(nil) != nil {
-			r.Log.Info("the relay is ready")
-		}
-		return
-	}
-	p := fail.Explain(err)
-	if before := r.trouble.Swap(&p.Code); (before == nil || *before != p.Code) && p.Code != "interrupted" {
-		r.Log.Warn("the relay cannot work, and keeps trying", "code", p.Code, "error", p.Message, "hint", p.Hint)
-	}
-}
-
 // serveTerm takes the lease and relays until the term ends. It returns nil at once if another relay has the lease.
 func (r *Relay) serveTerm(ctx context.Context) error {
 	if err := r.checkCluster(); err != nil {
-		r.releaseLease(ctx) // Another replica may reach the cluster.
 		return err
 	}
 	t, err := r.beginTerm(ctx)
 	if t == nil {
 		return err
 	}
-	r.noteTrouble(nil)
-	r.Log.Info("this relay has the lease")
+	if !r.hasFailedTerm {
+		r.Log.Info("this relay has the lease")
+	}
 	r.metrics.active.Set(1)
 	defer r.metrics.active.Set(0)
-	return t.run(ctx)
+	err = t.run(ctx)
+	r.hasFailedTerm = !errors.Is(err, errTermEnded)
+	if errors.Is(err, context.DeadlineExceeded) {
+		r.timedOutTerms = min(r.timedOutTerms+1, maxDoublings)
+	}
+	return err
 }
 
 // checkCluster returns an error if the client can send nothing. One group without a leader does not stop the others.
@@ -145,9 +169,12 @@ func (r *Relay) beginTerm(ctx context.Context) (*term, error) {
 	var before, after history
 	var mayRelay bool
 	err := r.db.transact(ctx, func(tx transaction) error {
+		if err := tx.checkRowSecurity(); err != nil {
+			return err
+		}
 		// A lease that is longer than any can be was taken while the database's clock was wrong.
 		s, err := tx.readState(`WHERE holder IS NULL OR holder = $1
-			OR lease_until NOT BETWEEN clock_timestamp() AND clock_timestamp() + $2 FOR UPDATE SKIP LOCKED`,
+			OR lease_until NOT BETWEEN clock_timestamp() AND clock_timestamp() + $2 FOR UPDATE`,
 			r.id, 2*MaxLease)
 		if errors.Is(err, pgx.ErrNoRows) {
 			return checkStandby(tx, target)
@@ -155,6 +182,7 @@ func (r *Relay) beginTerm(ctx context.Context) (*term, error) {
 			return err
 		}
 		before = s.history
+		s.history.forgetTroublesOfTerm()
 		if mayRelay, err = tx.followTarget(&s, target, restore); err != nil {
 			return err
 		}
@@ -170,11 +198,11 @@ func (r *Relay) beginTerm(ctx context.Context) (*term, error) {
 	})
 	switch {
 	case errors.Is(err, errStandby):
+		r.hasFailedTerm = false
 		return nil, nil
 	case err != nil:
 		return nil, err
 	case !mayRelay:
-		r.releaseLease(ctx)
 		return nil, errOtherTarget
 	case !after.Repair.At.Equal(before.Repair.At):
 		r.reportRepair(after)
@@ -203,15 +231,15 @@ func (r *Relay) reportRepair(h history) {
 	r.Log.Warn("the cluster was restored; sending again what its backup may lack", "rows", h.Repair.Rows,
 		"recovery_point_known", !h.Repair.RecoveryPoint.IsZero(), "exact", h.Repair.Exact)
 	if !h.Loss.Until.IsZero() {
-		r.Log.Error("the backup may lack rows that were already pruned; see sealmq outbox status")
+		r.Log.Error("the backup may lack rows that the relay cannot repeat; see sealmq outbox status")
 	}
 }
 
 // releaseLease lets another relay take over at once. If that fails, the lease expires.
 func (r *Relay) releaseLease(ctx context.Context) {
-	ctx, stop := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
+	ctx, stop := context.WithTimeout(context.WithoutCancel(ctx), noteTimeout)
 	defer stop()
-	r.db.transact(ctx, func(tx transaction) error {
+	r.db.runTransaction(ctx, func(tx transaction) error {
 		_, err := tx.exec(`UPDATE {schema}.outbox_state SET holder = NULL, lease_until = NULL WHERE holder = $1`, r.id)
 		return err
 	})

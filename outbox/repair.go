@@ -22,11 +22,9 @@ func (t transaction) followTarget(s *state, target Target, restore client.Restor
 		h.Offered = target
 		return false, nil
 	}
-	if h.Left == nil {
-		h.Left = map[uint64]time.Time{}
-	}
-	h.Left[known.Incarnation] = s.now
-	err := t.moveToTarget(s, target, h.findFirstMissing(restore))
+	h.setLeft(known.Incarnation, s.now)
+	h.Target, h.Offered = target, Target{}
+	err := t.repairRestore(s, h.findFirstMissing(restore))
 	h.Repair.RecoveryPoint, h.Repair.Exact = restore.RecoveryPoint, restore.Exact
 	return true, err
 }
@@ -43,19 +41,36 @@ func (h *history) findFirstMissing(restore client.Restore) time.Time {
 	return earlier(left, restore.RecoveryPoint).Add(-RepairMargin)
 }
 
-// moveToTarget makes the rows that were sent since a time wait again for a new target, and notes the pruned ones as a
-// loss.
-func (t transaction) moveToTarget(s *state, target Target, since time.Time) error {
-	h := &s.history
-	rows, err := t.moveSentBack(since, "")
-	h.Target, h.Offered, h.Repair = target, Target{}, Repair{At: s.now, Rows: rows}
-	if s.hasPrunedSince(since) {
-		if !h.Loss.Until.IsZero() {
-			since = earlier(since, h.Loss.From)
-		}
-		h.Loss = Period{since, s.prunedUntil}
+// repairRestore repeats the rows that the present service has sent since a time. The pruned rows of that period are a
+// loss, and so are those of former services until a person resends them.
+func (t transaction) repairRestore(s *state, since time.Time) error {
+	if err := t.allowLongScans(); err != nil {
+		return err
 	}
+	s.notePrunedRows(since)
+	former, err := t.countKeptRows(Period{since, s.history.findFormerEnd()}, "")
+	if err != nil {
+		return err
+	}
+	if former.count > 0 {
+		s.history.Loss = s.history.Loss.extend(former.sent)
+		since = former.sent.Until.Add(time.Microsecond)
+	}
+	return t.repeatRows(s, since)
+}
+
+// repeatRows makes the rows that were sent since a time wait again for a new target.
+func (t transaction) repeatRows(s *state, since time.Time) error {
+	rows, err := t.moveSentBack(since, "")
+	s.history.Repair = Repair{At: s.now, Rows: rows}
 	return err
+}
+
+// notePrunedRows adds the pruned rows that were sent since a time to the loss.
+func (s *state) notePrunedRows(since time.Time) {
+	if s.hasPrunedSince(since) {
+		s.history.Loss = s.history.Loss.extend(Period{since, s.prunedUntil})
+	}
 }
 
 // hasPrunedSince reports whether a row that was sent at or after a time has been pruned.
@@ -64,11 +79,8 @@ func (s *state) hasPrunedSince(t time.Time) bool {
 }
 
 // moveSentBack makes the rows that were sent since a time wait again, for one destination unless that is empty. They
-// keep their numbers, so they precede all newer rows. The caller must end the present term.
+// keep their numbers, so they precede all newer rows. The caller must allow long scans, and end the present term.
 func (t transaction) moveSentBack(since time.Time, destination string) (rows int64, err error) {
-	if err := t.allowLongScans(); err != nil {
-		return 0, err
-	}
 	return t.exec(`
 		WITH moved AS (
 			DELETE FROM {schema}.outbox_sent

@@ -146,9 +146,9 @@ func TestAnotherClusterWaitsForAPerson(t *testing.T) {
 	}
 	s.exec(`UPDATE {schema}.outbox_state SET holder = NULL`)
 	s.insert("box", "a2")
-	target, repeated, err := s.AcceptTarget(ctx, time.Time{})
-	if err != nil || target != known || repeated != 1 || s.status().Offered != (Target{}) {
-		t.Errorf("%+v, %d, %v", target, repeated, err)
+	accepted := Try(s.AcceptTarget(ctx, time.Time{})).In(t)
+	if accepted != (Accepted{Target: known}) || s.status().Offered != (Target{}) {
+		t.Errorf("%+v", accepted)
 	}
 	s.startRelay()
 	s.expect("box", "a1 a2")

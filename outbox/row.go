@@ -10,6 +10,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/sqsgroup"
+	"github.com/sealmq/sealmq/manage/fail"
 )
 
 // A row is a waiting message.
@@ -138,20 +139,42 @@ func listKeys(rows []*row) (ids []int64, tokens [][16]byte) {
 	return ids, tokens
 }
 
+// keepExpiredSQL ends a statement that has deleted expired rows as "moved". They are only counted, so they lose their
+// content. The time of the move follows.
+const keepExpiredSQL = `INSERT INTO {schema}.outbox_sent
+		(destination, body, ttl, id, token, created_at, topic, expired, sent_at)
+	SELECT destination, '', ttl, id, token, created_at, topic, true, `
+
 // moveToSent moves rows to outbox_sent, with the values of bindingColumns. Rows without those have expired. A repair
 // chooses rows by sent_at, so that is the later of the cluster's time and the database's.
 func (t transaction) moveToSent(destination string, rows []*row, clusterTime time.Time, binding []any) error {
 	if len(rows) == 0 {
 		return nil
 	}
-	expired := binding == nil
-	if expired {
-		binding = make([]any, 4)
+	keep := `INSERT INTO {schema}.outbox_sent (` + keptColumns + `, expired, sent_at, ` + bindingColumns + `)
+		SELECT ` + keptColumns + `, false, greatest($4, now()), $5, $6, $7, $8 FROM moved`
+	if binding == nil {
+		keep = keepExpiredSQL + `greatest($4, now()) FROM moved`
 	}
-	_, err := t.exec(`
-		WITH moved AS (DELETE FROM {schema}.outbox WHERE `+chosenRowsSQL+` RETURNING *)
-		INSERT INTO {schema}.outbox_sent (`+keptColumns+`, sent_at, expired, `+bindingColumns+`)
-		SELECT `+keptColumns+`, greatest($4, now()), $5, $6, $7, $8, $9 FROM moved`,
-		append(chooseRows(destination, rows, clusterTime, expired), binding...)...)
+	moved, err := t.exec(`WITH moved AS (DELETE FROM {schema}.outbox WHERE `+chosenRowsSQL+` RETURNING *) `+keep,
+		append(chooseRows(destination, rows, clusterTime), binding...)...)
+	if err != nil || moved == int64(len(rows)) {
+		return err
+	}
+	return t.checkRowsAreGone(destination, rows)
+}
+
+// errNotDeleted keeps a lane from sending the same rows for ever.
+var errNotDeleted = &fail.Error{
+	Code: "not_deleted", Message: "a DELETE from the outbox leaves its rows there",
+	Hint: "remove the trigger or the policy that prevents it",
+}
+
+// checkRowsAreGone is for a DELETE that has found fewer rows than it was given. Somebody else may have deleted them.
+func (t transaction) checkRowsAreGone(destination string, rows []*row) error {
+	left, err := t.exec(`SELECT FROM {schema}.outbox WHERE `+chosenRowsSQL, chooseRows(destination, rows)...)
+	if err == nil && left > 0 {
+		return errNotDeleted
+	}
 	return err
 }

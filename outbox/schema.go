@@ -85,6 +85,9 @@ func quoteName(flag, name string) (string, error) {
 		strings.ContainsFunc(name, unicode.IsControl) {
 		return "", fail.Usage("%s must be a name of 1 to %d bytes, without control characters", flag, maxNameBytes)
 	}
+	if credentialsPattern.MatchString(name) {
+		return "", fail.Usage("%s must be a name, and not the database's address", flag)
+	}
 	return pgx.Identifier{name}.Sanitize(), nil
 }
 
@@ -98,6 +101,9 @@ func (d *Database) Init(ctx context.Context, roles Roles) (created bool, err err
 		return false, err
 	}
 	err = d.transact(ctx, func(tx transaction) error {
+		if err := tx.allowLongWaits(); err != nil {
+			return err
+		}
 		// Replicas of an application may all run this when they start.
 		if _, err := tx.exec(`SELECT pg_advisory_xact_lock(hashtext($1))`, "sealmq outbox "+d.schema); err != nil {
 			return err

@@ -61,7 +61,7 @@ BEGIN
             THEN 'ttl must be between 1 minute and 10 years'
         WHEN NEW.delay >= coalesce(NEW.ttl, interval '10 years')
             THEN 'delay must be shorter than ttl'
-        WHEN NEW.traceparent COLLATE "C" !~ '^([0-9a-f]{2}-[0-9a-f]{32}-[0-9a-f]{16}-[0-9a-f]{2}(-.*)?)?$'
+        WHEN NEW.traceparent COLLATE "C" !~ '^([0-9a-f]{2}-[0-9a-f]{32}-[0-9a-f]{16}-[0-9a-f]{2}(-.*){0,1}){0,1}$'
             THEN 'traceparent must have the form of W3C Trace Context'
     END;
     IF fault IS NULL AND (NEW.headers IS NOT NULL OR NEW.traceparent <> '' OR NEW.tracestate <> '') THEN
@@ -95,7 +95,7 @@ CREATE FUNCTION {schema}.outbox_end_term() RETURNS trigger LANGUAGE plpgsql AS $
 BEGIN
     IF current_setting('sealmq.term_ended', true) IS DISTINCT FROM TG_TABLE_SCHEMA::text THEN
         PERFORM set_config('sealmq.term_ended', TG_TABLE_SCHEMA, true);
-        EXECUTE format('UPDATE %I.outbox_state SET term = gen_random_uuid()', TG_TABLE_SCHEMA);
+        EXECUTE 'UPDATE ' || quote_ident(TG_TABLE_SCHEMA) || '.outbox_state SET term = gen_random_uuid()';
     END IF;
     RETURN NULL;
 END

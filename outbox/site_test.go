@@ -118,10 +118,13 @@ type running struct {
 	stop func()
 }
 
-func startRelay(tb testing.TB, db *Database, c *client.Client, log *slog.Logger) running {
+func startRelay(tb testing.TB, db *Database, c *client.Client, log *slog.Logger, changes ...func(*Relay)) running {
 	relay := NewRelay(db, c, Config{
 		Keep: DefaultKeep, Lease: 3 * time.Second, Poll: DefaultPoll, Owners: []string{fixture.SiteOwner}, Log: log,
 	})
+	for _, change := range changes {
+		change(relay)
+	}
 	ctx, cancel := context.WithCancel(context.Background())
 	var done sync.WaitGroup
 	done.Go(func() {

@@ -1,6 +1,7 @@
 package outbox
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"time"
@@ -21,12 +22,17 @@ type state struct {
 // history says where the sent rows went. It is stored as JSON, and only the holder of the row's lock changes it.
 type history struct {
 	Target Target `json:"target,omitzero"`
-	// Left has the time at which the relays left each earlier incarnation of the cluster.
+	// Left has the time at which the relays left each earlier incarnation of the cluster. See formerServices too.
 	Left map[uint64]time.Time `json:"left,omitempty"`
 	// Offered is a target that a relay has refused to send to, until a person accepts it.
 	Offered Target `json:"offered,omitzero"`
 	Repair  Repair `json:"repair,omitzero"`
 	Loss    Period `json:"loss,omitzero"`
+
+	// A relay or a command of 0.6.0 drops the other fields. That costs a longer scan, or a warning of the status.
+	ScrubbedUntil time.Time          `json:"scrubbed_until,omitzero"` // see scrubKeptRows
+	Troubles      map[string]trouble `json:"troubles,omitempty"`      // by the part of the relay
+	Skipped       map[string]Skip    `json:"skipped,omitempty"`       // by the mailbox
 }
 
 // Target is a service in an incarnation of a cluster. It is zero until a relay has run.
@@ -41,6 +47,11 @@ func (t Target) leadsTo(next Target) bool {
 	return t == Target{} || t.Cluster == next.Cluster && t.Service == next.Service && t.Incarnation <= next.Incarnation
 }
 
+// HasClusterOf reports whether two targets differ at most in their services.
+func (t Target) HasClusterOf(other Target) bool {
+	return t.Cluster == other.Cluster && t.Incarnation == other.Incarnation
+}
+
 // Repair describes the last time that sent rows were moved back for another incarnation.
 type Repair struct {
 	At            time.Time `json:"at"`
@@ -53,6 +64,17 @@ type Repair struct {
 type Period struct {
 	From  time.Time `json:"from,omitzero"`
 	Until time.Time `json:"until"`
+}
+
+// extend returns the shortest period that contains both. The zero period contains nothing.
+func (p Period) extend(other Period) Period {
+	if p.Until.IsZero() {
+		return other
+	}
+	if other.Until.After(p.Until) {
+		p.Until = other.Until
+	}
+	return Period{earlier(p.From, other.From), p.Until}
 }
 
 // errNoState means that somebody has emptied the table.
@@ -72,7 +94,7 @@ func (t transaction) readState(clauses string, args ...any) (s state, err error)
 			Message: fmt.Sprintf("the outbox has version %d, and this program knows only %d", version, schemaVersion),
 		}
 	} else if errors.Is(err, pgx.ErrNoRows) {
-		return s, errNoState
+		return s, cmp.Or(t.checkRowSecurity(), error(errNoState))
 	} else if err != nil {
 		return s, err
 	}
@@ -83,4 +105,19 @@ func (t transaction) readState(clauses string, args ...any) (s state, err error)
 		s.prunedUntil = *prunedUntil
 	}
 	return s, err
+}
+
+// updateHistory stores the history if change reports that it has changed it. It locks the row only in that case, and
+// then applies change again. The term goes on.
+func (t transaction) updateHistory(change func(*state) bool) error {
+	s, err := t.readState("")
+	if err != nil || !change(&s) {
+		return err
+	}
+	s, err = t.readState("FOR NO KEY UPDATE")
+	if err != nil || !change(&s) {
+		return err
+	}
+	_, err = t.exec(`UPDATE {schema}.outbox_state SET history = $1`, s.history)
+	return err
 }

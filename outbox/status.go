@@ -2,6 +2,9 @@ package outbox
 
 import (
 	"context"
+	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -20,7 +23,18 @@ type Status struct {
 	HasRelay        bool
 	Target, Offered Target
 	Repair          Repair
-	Loss            Period // of pruned rows that a backup may lack, until a person accepts it
+	Loss            Period // of rows that a backup may lack and that were not repeated, until a person decides
+
+	// Twice counts the rows that can take effect twice if Offered is accepted without a time.
+	Twice int64
+	// Lacking counts the rows of Loss that are kept. A former service has sent them, from LackingFrom on.
+	Lacking     int64
+	LackingFrom time.Time
+	IsPruned    bool // Loss has pruned rows
+
+	Obstacles []Notice // may keep rows from leaving
+	Hazards   []Notice // let rows leave, but endanger them
+	Skipped   map[string]Skip
 }
 
 // Destination describes the rows of one mailbox or topic.
@@ -57,27 +71,81 @@ const statusSQL = `
 		(sum(waiting) OVER ())::bigint, (sum(held) OVER ())::bigint, max(age) OVER ()
 	FROM summed ORDER BY problems IS NULL, age DESC, destination LIMIT $1`
 
-// ReadStatus counts what waits. It reads the whole backlog.
+// ReadStatus counts what waits, and looks for the causes. It reads the whole backlog.
 func (d *Database) ReadStatus(ctx context.Context) (s Status, err error) {
-	err = d.transact(ctx, func(tx transaction) error {
-		state, err := tx.readState("")
-		if err != nil {
+	err = d.transact(ctx, func(tx transaction) (err error) {
+		var from state
+		if s, from, err = tx.readBacklog(); err != nil {
 			return err
 		}
-		h := state.history
-		s = Status{HasRelay: state.isLeased, Target: h.Target, Offered: h.Offered, Repair: h.Repair, Loss: h.Loss}
-		if err := tx.queryRow(`SELECT count(*) FROM {schema}.outbox_sent WHERE expired`).Scan(&s.Expired); err != nil {
+		if s.Obstacles, err = tx.listObstacles(&from); err != nil {
 			return err
 		}
-		if err := tx.allowLongScans(); err != nil {
+		if s.Hazards, err = tx.listHazards(); err != nil {
 			return err
 		}
-		rows, _ := tx.Query(ctx, qualify(statusSQL, d.schema), MaxListed)
-		s.Destinations, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (to Destination, err error) {
-			err = row.Scan(&to.Name, &to.Waiting, &to.Held, &to.Oldest, &to.Problems, &s.Waiting, &s.Held, &s.Oldest)
-			return to, err
-		})
+		if s.Offered != (Target{}) {
+			if s.Twice, err = tx.countTwice(&from.history, time.Time{}); err != nil {
+				return err
+			}
+		}
+		lacking, err := tx.countLackingRows(&from.history)
+		s.Lacking, s.LackingFrom, s.IsPruned = lacking.count, lacking.sent.From, from.hasPrunedSince(s.Loss.From)
 		return err
 	})
 	return s, err
+}
+
+// readBacklog returns the part of the status that the metrics need, and the state.
+func (t transaction) readBacklog() (s Status, from state, err error) {
+	if err := t.checkRowSecurity(); err != nil {
+		return s, from, err
+	}
+	if from, err = t.readState(""); err != nil {
+		return s, from, err
+	}
+	h := from.history
+	s = Status{
+		HasRelay: from.isLeased, Target: h.Target, Offered: h.Offered, Repair: h.Repair, Loss: h.Loss,
+		Skipped: h.Skipped,
+	}
+	if err := t.queryRow(`SELECT count(*) FROM {schema}.outbox_sent WHERE expired`).Scan(&s.Expired); err != nil {
+		return s, from, err
+	}
+	if err := t.allowLongScans(); err != nil {
+		return s, from, err
+	}
+	scan := func(row pgx.CollectableRow) (to Destination, err error) {
+		err = row.Scan(&to.Name, &to.Waiting, &to.Held, &to.Oldest, &to.Problems, &s.Waiting, &s.Held, &s.Oldest)
+		return to, err
+	}
+	s.Destinations, err = pgx.CollectRows(t.query(statusSQL, MaxListed), scan)
+	return s, from, err
+}
+
+// listObstacles returns the troubles that relays have stored. If no relay has the lease, it adds what could keep one
+// both from taking it and from storing why.
+func (t transaction) listObstacles(s *state) (all []Notice, err error) {
+	for _, part := range slices.Sorted(maps.Keys(s.history.Troubles)) {
+		p := s.history.Troubles[part]
+		all = append(all, Notice{p.Code, fmt.Sprintf("At %s, %s could not go on: %s",
+			p.At.UTC().Format(time.RFC3339), part, p.Detail)})
+	}
+	if s.isLeased {
+		return all, nil
+	}
+	lockers, err := t.describeLockers("outbox_state")
+	if err != nil {
+		return nil, err
+	}
+	if lockers != "" {
+		all = append(all, Notice{codeLocked, "No relay can take the lease while " + lockers + "\n" + lockHint})
+	}
+	secured, err := t.exec(`SELECT FROM pg_class WHERE oid = to_regclass($1) AND relrowsecurity`,
+		t.schema+".outbox_state")
+	if secured > 0 {
+		all = append(all, Notice{codeRowSecurity, "The table outbox_state has row-level security, which may hide " +
+			"its row from the relay. To find out, run this command as the relay's role."})
+	}
+	return all, err
 }

@@ -32,6 +32,8 @@ type term struct {
 	serverStart time.Time
 	repairedAt  time.Time // zero if no restore was ever repaired
 	leaseUntil  time.Time // as this term has last stored it; only keepLease uses it
+	hazards     []Notice  // those that are logged; only keepPolling uses it
+	nextScrubAt time.Time // only keepPruning uses it
 
 	ctx      context.Context // ends with the term
 	end      context.CancelCauseFunc
@@ -64,6 +66,7 @@ func (t *term) run(ctx context.Context) error {
 	var chores sync.WaitGroup
 	chores.Go(func() { t.end(t.keepLease()) })
 	chores.Go(t.keepPruning)
+	chores.Go(t.reportReadiness)
 	if err := t.keepPolling(); t.stopping.Err() == nil {
 		t.end(err)
 	}
@@ -71,6 +74,15 @@ func (t *term) run(ctx context.Context) error {
 	t.end(context.Canceled)
 	chores.Wait()
 	return context.Cause(t.ctx)
+}
+
+// reportReadiness clears the relay's trouble. A fault that ends each term soon after its start must not look cured.
+func (t *term) reportReadiness() {
+	if t.hasFailedTerm && beat.Sleep(t.stopping, settleTime) != nil {
+		return
+	}
+	t.noteTrouble(nil)
+	t.storeTroubleOfPart(wholeRelay, nil)
 }
 
 // keepLease renews the lease until that fails. A database that was restored or has failed over can show this term
@@ -157,5 +169,7 @@ func (t *term) findLaneLocked(destination string) *lane {
 func (t *term) forgetIdleLanes() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	maps.DeleteFunc(t.lanes, func(_ string, l *lane) bool { return !l.running && len(l.missing) == 0 })
+	maps.DeleteFunc(t.lanes, func(_ string, l *lane) bool {
+		return !l.running && !l.isClosing.Load() && len(l.missing) == 0
+	})
 }

@@ -58,3 +58,32 @@ tests:
             exp_annotations:
               summary: "No relay of an outbox is working"
               command: sealmq outbox status
+
+  - name: One copy is skipped
+    interval: 1m
+    input_series:
+      - {series: 'sealmq_outbox_skipped_copies_total{job="shop", instance="a"}', values: '0x70 1x70'}
+    alert_rule_test:
+      - {alertname: SealMQOutboxSkipsSubscriber, eval_time: 70m}
+      - alertname: SealMQOutboxSkipsSubscriber
+        eval_time: 72m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: shop}
+            exp_annotations:
+              summary: "A subscriber of a topic got no copies of an outbox's rows"
+              command: sealmq outbox status
+      - {alertname: SealMQOutboxSkipsSubscriber, eval_time: 135m}
+
+  - name: Copies are skipped before the first scrape
+    interval: 1m
+    input_series:
+      - {series: 'sealmq_outbox_skipped_copies_total{job="shop", instance="a"}', values: '3x70'}
+    alert_rule_test:
+      - alertname: SealMQOutboxSkipsSubscriber
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: shop}
+            exp_annotations:
+              summary: "A subscriber of a topic got no copies of an outbox's rows"
+              command: sealmq outbox status
+      - {alertname: SealMQOutboxSkipsSubscriber, eval_time: 65m}

@@ -466,6 +466,7 @@ func (d Erasure) Render(p *Page) {
 		rows = append(rows, []string{"outstanding", left})
 	}
 	rows = append(rows, []string{"not covered", "copies, exports and former backup destinations"})
+	rows = append(rows, []string{"not covered", "the rows in a sender's outbox"})
 	if d.Backups {
 		rows = append(rows, []string{"not covered", "the object store's soft deletes, replicas and snapshots"})
 	}

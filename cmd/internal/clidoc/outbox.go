@@ -32,6 +32,10 @@ type OutboxChange struct {
 	Action   string `json:"action"`
 	Rows     int64  `json:"rows"`
 	SentRows int64  `json:"sent_rows"` // that drop has deleted too
+	// Twice counts the rows that can take effect twice, because another service may have sent them already.
+	Twice int64 `json:"twice,omitempty"`
+	// Left has the destinations that match the pattern of a drop, and still have rows.
+	Left []string `json:"left,omitempty"`
 }
 
 func (d OutboxChange) Render(p *api.Page) {
@@ -55,6 +59,7 @@ type OutboxStatus struct {
 	Loss         *OutboxLoss         `json:"loss,omitempty"`
 	Destinations []OutboxDestination `json:"destinations"`
 	Findings     []OutboxFinding     `json:"findings"`
+	Warnings     []OutboxFinding     `json:"warnings"` // These change neither OK nor the exit code.
 }
 
 // OutboxRepair is the last repair of a restore.
@@ -65,7 +70,7 @@ type OutboxRepair struct {
 	Rows          int64    `json:"rows"`
 }
 
-// OutboxLoss is the period of the pruned rows that a backup may lack.
+// OutboxLoss is the period of the rows that a backup may lack, and that the relay has not repeated.
 type OutboxLoss struct {
 	From  api.Time `json:"from"` // null if it has no beginning
 	Until api.Time `json:"until"`
@@ -90,7 +95,7 @@ type OutboxProblem struct {
 	FirstID api.Uint64 `json:"first_id"`
 }
 
-// OutboxFinding is a reason why the status fails.
+// OutboxFinding is a reason why the status fails, or a warning.
 type OutboxFinding struct {
 	Code string `json:"code"`
 	Text string `json:"text"`
@@ -129,6 +134,17 @@ func (d OutboxStatus) Render(p *api.Page) {
 		}
 	}
 	for _, f := range d.Findings {
-		p.Line("\n%s", f.Text)
+		renderParagraph(p, f.Text)
+	}
+	for _, w := range d.Warnings {
+		renderParagraph(p, "Warning: "+w.Text)
+	}
+}
+
+// renderParagraph prints an empty line, and then the lines of a text.
+func renderParagraph(p *api.Page, text string) {
+	p.Line("")
+	for line := range strings.SplitSeq(text, "\n") {
+		p.Line("%s", line)
 	}
 }

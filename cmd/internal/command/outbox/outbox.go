@@ -35,10 +35,20 @@ func NewCommand(a *cli.App) *cobra.Command {
 	group := cli.Group("outbox", "Send messages in a transaction of PostgreSQL", help, o.newInit(), o.newRelay(),
 		o.newStatus(), o.newRetry(), o.newDrop(), o.newResend(), o.newAccept())
 	for _, c := range group.Commands() {
+		c.Args = refuseArguments
 		c.Flags().StringVar(&o.address, "database", "", "the `URL` of PostgreSQL; other users can see a password here")
 		c.Flags().StringVar(&o.schema, "schema", outbox.DefaultSchema, "the `NAME` of the schema with the tables")
 	}
 	return group
+}
+
+// refuseArguments does not repeat an argument, which is most likely an address with its password.
+func refuseArguments(cmd *cobra.Command, args []string) error {
+	if len(args) > 0 {
+		return fail.Usage("%s takes no argument: put the database's address into %s", cmd.CommandPath(),
+			databaseVariable)
+	}
+	return nil
 }
 
 // withDatabase returns the function of a command that uses the database.
@@ -77,7 +87,7 @@ func (o *command) newInit() *cobra.Command {
 		return o.Out.Document(clidoc.OutboxInit{Kind: "OutboxInit", Schema: o.schema, Created: created})
 	})
 	c := &cobra.Command{
-		Use: "init", Short: "Create the tables of the outbox and the inbox, or print their SQL", Args: cobra.NoArgs,
+		Use: "init", Short: "Create the tables of the outbox and the inbox, or print their SQL",
 		Long: `Creates the tables in one transaction, and grants access to the roles that you name. If the
 tables exist, it only adds the grants. Whoever can insert into the outbox can send as the
 relay's service.`,

@@ -17,7 +17,8 @@ import (
 
 const relayHelp = `Sends the rows of the outbox as the service of the context, until it gets a signal. Run two
 or more replicas: one works, and another takes over when its lease ends. The relay waits
-out outages of the database and of the cluster, and works through PgBouncer.
+out outages of the database and of the cluster, and works through PgBouncer. It exits if the
+database refuses its login.
 
 Sent rows stay in the database, unencrypted, for the time in --keep. After a restore of the
 cluster, the relay repeats those that the backup may lack. So --keep must exceed the age
@@ -30,7 +31,7 @@ func (o *command) newRelay() *cobra.Command {
 	var config outbox.Config
 	var probeAddress string
 	c := &cobra.Command{
-		Use: "relay", Short: "Deliver the rows of the outbox", Long: relayHelp, Args: cobra.NoArgs,
+		Use: "relay", Short: "Deliver the rows of the outbox", Long: relayHelp,
 		Example: `  sealmq --context shop.creds outbox relay --probe-listen 127.0.0.1:7482`,
 		RunE: o.withDatabase(func(ctx context.Context, db *outbox.Database) error {
 			return o.runRelay(ctx, db, config, probeAddress)
@@ -43,6 +44,8 @@ func (o *command) newRelay() *cobra.Command {
 	flags.DurationVar(&config.Poll, "poll", outbox.DefaultPoll, "the pause between two searches for new rows")
 	flags.StringArrayVar(&config.Owners, "owner", nil,
 		"also publish to the mailboxes of the identity `NAME`, even without a title (repeatable)")
+	flags.BoolVar(&config.RequireAll, "require-all", false,
+		"let a topic's rows wait instead of skipping a subscriber without a title")
 	flags.StringVar(&probeAddress, "probe-listen", "",
 		"serve /livez, /readyz and /metrics on this `ADDRESS` without TLS")
 	return c

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -34,8 +35,16 @@ func addSelectionFlags(c *cobra.Command, rows *outbox.Selection) {
 	})
 }
 
-func (o *command) reportChange(action string, rows, sentRows int64) error {
-	return o.Out.Document(clidoc.OutboxChange{Kind: "OutboxChange", Action: action, Rows: rows, SentRows: sentRows})
+func (o *command) reportChange(d clidoc.OutboxChange) error {
+	d.Kind = "OutboxChange"
+	if d.Twice > 0 {
+		o.Out.Say("%s", describeTwice(d.Twice))
+	}
+	if len(d.Left) > 0 {
+		o.Out.Say("a pattern selects only the rows of that very topic. These destinations match it and still have "+
+			"rows, so repeat the command with each name: %s", strings.Join(d.Left, " "))
+	}
+	return o.Out.Document(d)
 }
 
 func (o *command) newRetry() *cobra.Command {
@@ -43,7 +52,7 @@ func (o *command) newRetry() *cobra.Command {
 	var all bool
 	var may outbox.Consent
 	c := &cobra.Command{
-		Use: "retry", Short: "Send held rows, and those that wait behind them", Args: cobra.NoArgs,
+		Use: "retry", Short: "Send held rows, and those that wait behind them",
 		Long: `Releases held rows. Those whose mailbox was missing or replaced go to the mailbox that has
 its name now, so do not retry the rows of a mailbox that was erased. --all leaves those
 rows held, unless you add --accept-mailboxes.
@@ -63,7 +72,7 @@ A row goes only to the owner that it was first meant for, or to that owner's suc
 			if err != nil {
 				return err
 			}
-			return o.reportChange("retry", changed, 0)
+			return o.reportChange(clidoc.OutboxChange{Action: "retry", Rows: changed})
 		}),
 	}
 	addSelectionFlags(c, &rows)
@@ -78,10 +87,13 @@ func (o *command) newDrop() *cobra.Command {
 	var rows outbox.Selection
 	var onlyHeld bool
 	c := &cobra.Command{
-		Use: "drop --to MAILBOX", Short: "Delete the rows of a destination", Args: cobra.NoArgs,
+		Use: "drop --to MAILBOX", Short: "Delete the rows of a destination",
 		Long: `Permanently deletes the rows of a mailbox or topic: those that wait, and those that were sent
 and kept. Run it when you erase a mailbox. With --held, it deletes only held rows, and the
-later rows of their keys go on without them.`,
+later rows of their keys go on without them.
+
+A pattern selects only the rows that were addressed to that very topic. The command then
+names the matching mailboxes that still have rows.`,
 		Example: `  sealmq outbox drop --to billing.orders --held --yes
   sealmq outbox drop --to patient.4711 --yes`,
 		RunE: o.withDatabase(func(ctx context.Context, db *outbox.Database) error {
@@ -95,7 +107,14 @@ later rows of their keys go on without them.`,
 			if err != nil {
 				return err
 			}
-			return o.reportChange("drop", dropped.Waiting, dropped.Sent)
+			d := clidoc.OutboxChange{Action: "drop", Rows: dropped.Waiting, SentRows: dropped.Sent}
+			if !onlyHeld && rows.ID == 0 {
+				d.Left, err = db.ListMatching(ctx, rows.Destination)
+			}
+			if err != nil {
+				return err
+			}
+			return o.reportChange(d)
 		}),
 	}
 	addSelectionFlags(c, &rows)
@@ -114,11 +133,11 @@ func (o *command) newResend() *cobra.Command {
 	var since time.Time
 	var destination string
 	c := &cobra.Command{
-		Use: "resend --since TIME", Short: "Send kept rows again", Args: cobra.NoArgs,
+		Use: "resend --since TIME", Short: "Send kept rows again",
 		Long: `Sends the kept rows again that were sent since a time. Use it after a loss that the relay
 cannot notice, such as a recovered group, a purge, or a restore of the receiver's database.
-Receivers with an inbox skip what they have handled. The repeats can arrive after newer
-messages of their keys.`,
+Receivers with an inbox skip what they have handled, unless another service had sent it. The
+repeats can arrive after newer messages of their keys.`,
 		Example: `  sealmq outbox resend --since 2h --to billing.orders`,
 		RunE: o.withDatabase(func(ctx context.Context, db *outbox.Database) error {
 			if since.IsZero() {
@@ -135,7 +154,7 @@ messages of their keys.`,
 				o.Out.Say("a mailbox ignores the rows that it has stored within its deduplication window, by default " +
 					"the last 10 minutes. To deliver those again too, repeat this command after that time")
 			}
-			return o.reportChange("resend", resent.Rows, 0)
+			return o.reportChange(clidoc.OutboxChange{Action: "resend", Rows: resent.Rows, Twice: resent.Twice})
 		}),
 	}
 	addSinceFlag(c, &since, "a `TIME`, or a span such as 2h")
@@ -147,13 +166,14 @@ func (o *command) newAccept() *cobra.Command {
 	var loss, cluster bool
 	var since time.Time
 	c := &cobra.Command{
-		Use: "accept --loss|--cluster", Short: "Accept a loss or another cluster", Args: cobra.NoArgs,
-		Long: `--loss accepts that a restored backup may lack rows which were already pruned. The status
-fails until then, although the relay goes on.
+		Use: "accept --loss|--cluster", Short: "Accept a loss or another cluster",
+		Long: `--loss accepts that a restored backup may lack rows which were already pruned, or which a
+former service has sent. The status fails until then, although the relay goes on.
 
 --cluster lets a relay go on that has stopped for another cluster, another service or an
-earlier incarnation. It repeats all kept rows there, or those that were sent since --since.
-Another service's messages have other inbox keys, so its repeats take effect twice.`,
+earlier incarnation. It repeats the rows that were sent since --since. Without that flag, it
+repeats none if only the service has changed, and otherwise all kept rows. Another service's
+messages have other inbox keys, so its repeats can take effect twice.`,
 		Example: `  sealmq outbox accept --loss
   sealmq outbox accept --cluster --since 1h`,
 		RunE: o.withDatabase(func(ctx context.Context, db *outbox.Database) error {
@@ -181,13 +201,13 @@ Another service's messages have other inbox keys, so its repeats take effect twi
 }
 
 func (o *command) acceptCluster(ctx context.Context, db *outbox.Database, since time.Time) error {
-	target, rows, err := db.AcceptTarget(ctx, since)
+	accepted, err := db.AcceptTarget(ctx, since)
 	if err != nil {
 		return err
-	} else if target == (outbox.Target{}) {
+	} else if accepted.Target == (outbox.Target{}) {
 		return fail.NotFound("start the relay with the new credentials first",
 			"no relay has stopped for another cluster")
 	}
-	o.Out.Say("the relay will send as %s", describeTarget(target))
-	return o.reportChange("resend", rows, 0)
+	o.Out.Say("the relay will send as %s", describeTarget(accepted.Target))
+	return o.reportChange(clidoc.OutboxChange{Action: "resend", Rows: accepted.Repeated, Twice: accepted.Twice})
 }

@@ -3,6 +3,7 @@ package outbox
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -17,10 +18,11 @@ import (
 func (o *command) newStatus() *cobra.Command {
 	var maxAge time.Duration
 	c := &cobra.Command{
-		Use: "status", Short: "Show what waits in the outbox, and why", Args: cobra.NoArgs,
+		Use: "status", Short: "Show what waits in the outbox, and why",
 		Long: `Lists up to 100 destinations with rows that are not sent yet. It exits with 11 if a row is
 held or older than --max-age, or if a person must accept a loss or another cluster. Nodes
-cannot see this backlog, so monitor this command or the relay's metrics.`,
+cannot see this backlog, so monitor this command or the relay's metrics. A warning, such as
+that of a skipped subscriber, does not change the exit code.`,
 		Example: `  sealmq outbox status --max-age 1m`,
 		RunE: o.withDatabase(func(ctx context.Context, db *outbox.Database) error {
 			if maxAge <= 0 {
@@ -45,7 +47,7 @@ func describeStatus(s *outbox.Status, maxAge time.Duration) clidoc.OutboxStatus 
 	d := clidoc.OutboxStatus{
 		Kind: "OutboxStatus", Relay: s.HasRelay, Waiting: s.Waiting, Held: s.Held, Expired: s.Expired,
 		OldestS: int64(s.Oldest.Seconds()), Destinations: []clidoc.OutboxDestination{},
-		Findings: listFindings(s, maxAge),
+		Findings: listFindings(s, maxAge), Warnings: listWarnings(s, maxAge),
 	}
 	d.OK = len(d.Findings) == 0
 	if r := s.Repair; !r.At.IsZero() {
@@ -80,12 +82,16 @@ func listFindings(s *outbox.Status, maxAge time.Duration) []clidoc.OutboxFinding
 		all = append(all, clidoc.OutboxFinding{Code: code, Text: fmt.Sprintf(format, args...)})
 	}
 	if s.Offered != (outbox.Target{}) {
-		add("other_cluster", "A relay has stopped, because it would send as %s. The rows were sent as %s. "+
-			"If the change is intended, run: sealmq outbox accept --cluster",
-			describeTarget(s.Offered), describeTarget(s.Target))
+		add("other_cluster", "%s", describeOffer(s))
 	}
-	if !s.Loss.Until.IsZero() {
-		add("loss", "The restored backup may lack the rows that were sent %s, and these were already pruned. "+
+	if s.Lacking > 0 {
+		add("former_service", "The restored backup may lack %d kept rows of a former service, so the relay has not "+
+			"repeated them. If it does, they come after newer rows, and %s. To repeat them, run: "+
+			"sealmq outbox resend --since %s\nTo accept the loss, run: sealmq outbox accept --loss",
+			s.Lacking, describeTwice(s.Lacking), api.Time(s.LackingFrom))
+	}
+	if !s.Loss.Until.IsZero() && (s.IsPruned || s.Lacking == 0) {
+		add("loss", "The restored backup may lack rows that were sent %s, and that were already pruned. "+
 			"Send them again from your own data if you can. To accept the loss, run: sealmq outbox accept --loss",
 			describePeriod(s.Loss))
 	}
@@ -99,13 +105,57 @@ func listFindings(s *outbox.Status, maxAge time.Duration) []clidoc.OutboxFinding
 	}
 	why := "The relay has not caught up, or its destination has a problem."
 	if !s.HasRelay {
-		why = "No relay is running, or none reaches the cluster."
+		why = "No relay is running, or none can work. The log of a relay says why."
 	} else if slices.ContainsFunc(s.Destinations, waitsForOwner) {
 		why = "If a mailbox has a new owner that may read the rows of the former one, run: " +
 			"sealmq outbox retry --to MAILBOX --accept-owner"
 	}
 	add("too_old", "A row is older than --max-age. %s", why)
+	return appendNotices(all, s.Obstacles)
+}
+
+// listWarnings returns what does not fail the status. An obstacle becomes a finding when a row is too old.
+func listWarnings(s *outbox.Status, maxAge time.Duration) []clidoc.OutboxFinding {
+	all := appendNotices([]clidoc.OutboxFinding{}, s.Hazards)
+	if s.Oldest <= maxAge {
+		all = appendNotices(all, s.Obstacles)
+	}
+	for _, mailbox := range slices.Sorted(maps.Keys(s.Skipped)) {
+		skip := s.Skipped[mailbox]
+		all = append(all, clidoc.OutboxFinding{Code: "subscriber_skipped", Text: fmt.Sprintf(
+			"%s got no copies of rows for %s, from %s until about %s, and a resend does not bring them: %s",
+			mailbox, skip.Topic, api.Time(skip.From), api.Time(skip.Until), skip.Cause)})
+	}
 	return all
+}
+
+func appendNotices(all []clidoc.OutboxFinding, notices []outbox.Notice) []clidoc.OutboxFinding {
+	for _, n := range notices {
+		all = append(all, clidoc.OutboxFinding(n))
+	}
+	return all
+}
+
+// describeOffer says why a relay has stopped, and what it does if a person accepts its target.
+func describeOffer(s *outbox.Status) string {
+	text := fmt.Sprintf("A relay has stopped, because it would send as %s. The rows were sent as %s. ",
+		describeTarget(s.Offered), describeTarget(s.Target))
+	if s.Offered.Service != s.Target.Service {
+		text += "Two services that share a database need an outbox each, with its own --schema. "
+	}
+	if s.Target.HasClusterOf(s.Offered) {
+		text += "Accepting the change repeats no kept row"
+	} else {
+		text += "Accepting the change repeats all kept rows, unless --since limits them"
+	}
+	if s.Twice > 0 {
+		text += "; " + describeTwice(s.Twice)
+	}
+	return text + ". If the change is intended, run: sealmq outbox accept --cluster"
+}
+
+func describeTwice(rows int64) string {
+	return fmt.Sprintf("up to %d rows can take effect twice, because another service may have sent them already", rows)
 }
 
 func waitsForOwner(to outbox.Destination) bool {
