@@ -257,6 +257,15 @@ interop: ## the sidecar with Amazon's SDKs, Celery, sqs-consumer and curl; needs
 	  -sealmq '$(CURDIR)/bin/sealmq' -python '$(PYTHON_ENV)'
 	$(if $(RUN),,@$(MAKE) --no-print-directory browser)
 
+test-celery: build interop-python $(INTEROP)/node/node_modules/.package-lock.json ## the Celery page with its oldest and the newest versions; needs Node.js, micromamba and PyPI; RUN= for some
+	for age in oldest newest; do '$(PYTHON_ENV)/bin/python' -m venv --clear bin/celery-$$age || exit; done
+	bin/celery-oldest/bin/pip install --quiet $$(sed -n \
+	  's/^The oldest versions that work are Celery \(.*\), kombu \(.*\) and boto3 \([0-9.]*\)\. .*/celery[sqs]==\1 kombu==\2 boto3==\3/p' docs/start/celery.md)
+	bin/celery-newest/bin/pip install --quiet 'celery[sqs]'
+	for age in oldest newest; do bin/celery-$$age/bin/pip freeze | grep -iE '^(celery|kombu|boto3)='; done
+	cd $(INTEROP) && $(WORKSPACE) $(GO) test -count=1 -vet=off -parallel 10 -timeout $(TIMEOUT_MINUTES)m -v -run '^TestCeleryPage$(RUN)' \
+	  -sealmq '$(CURDIR)/bin/sealmq' -python '$(PYTHON_ENV)' -celery '$(CURDIR)/bin/celery-oldest,$(CURDIR)/bin/celery-newest'
+
 test-java: build ## the Java tutorial, and the sidecar with Spring, the SDK for Java and JMS; needs JDK 17, Maven and PostgreSQL; RUN= for some
 	cd $(INTEROP)/java && mvn --batch-mode --quiet clean checkstyle:check compile dependency:build-classpath
 	cd $(INTEROP) && $(WORKSPACE) $(GO) test -count=1 -vet=off -parallel 4 -timeout $(TIMEOUT_MINUTES)m -v -run '^TestJVM.*$(RUN)' \
@@ -447,5 +456,5 @@ fuzz: ## every fuzz target for ten seconds on one CPU; FUZZTIME= for another tim
 	  xargs -n 2 -P "$$(getconf _NPROCESSORS_ONLN)" sh -c \
 	  '$(GO) test -vet=off -run "^$$" -fuzz "^$$1$$" -fuzztime $(FUZZTIME) -parallel 1 "$$0" || { echo "$$1 has failed" >&2; exit 1; }'
 
-.PHONY: help ci release-check lint lint-tools lint-js-tools lint-shell lint-python lint-js lint-go rekeys test-repo build packages test-packages vulns demo test test-race test-full test-tools test-outbox test-postgres test-pipeline pipeline-tools test-js python-tools python-package test-python test-guides test-pip test-frameworks bench-python conformance lies lies-planted interop interop-python test-java docs chart test-deploy browser check promises claims bench bench-peers bench-topics bench-readme generate prove prove-sample sim sim-years sim-exact sim-planted stores soak fuzz
+.PHONY: help ci release-check lint lint-tools lint-js-tools lint-shell lint-python lint-js lint-go rekeys test-repo build packages test-packages vulns demo test test-race test-full test-tools test-outbox test-postgres test-pipeline pipeline-tools test-js python-tools python-package test-python test-guides test-pip test-frameworks bench-python conformance lies lies-planted interop interop-python test-celery test-java docs chart test-deploy browser check promises claims bench bench-peers bench-topics bench-readme generate prove prove-sample sim sim-years sim-exact sim-planted stores soak fuzz
 .DEFAULT_GOAL := help

@@ -35,7 +35,7 @@ func (p *parts) sqs() (*sqs.API, error) {
 		Backend: p.backend, Tokens: p.tokens, Prefix: p.SQSPrefix, Owners: p.SQSOwners, Log: p.log,
 		GroupBatches: p.SQSGroupBatches, KeepOpen: p.SQSKeepOpen, ShortKeys: p.SQSShortKeys,
 		DeleteExpired: p.SQSDeleteExpired, PurgeDead: p.SQSPurgeDead,
-		PlainURLs: p.SQSPlainURLs, InboxKeys: p.SQSInboxKeys,
+		PlainURLs: p.SQSPlainURLs, InboxKeys: p.SQSInboxKeys, EmptyOnOutage: p.SQSEmptyOnOutage,
 	})
 	if err != nil {
 		return nil, configError(err)

@@ -70,6 +70,7 @@ type Config struct {
 
 	SQSGroupBatches, SQSKeepOpen, SQSShortKeys, SQSAcceptDenyPolicies bool // see [sqs.Options]
 	SQSDeleteExpired, SQSPurgeDead, SQSPlainURLs, SQSInboxKeys        bool // likewise
+	SQSEmptyOnOutage                                                  bool // likewise
 
 	Memory        int64           // see [backend.Config]
 	Timeout       time.Duration   // see [backend.Config]

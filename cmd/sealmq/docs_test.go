@@ -14,6 +14,7 @@ import (
 // unscripted names the blocks that no script selects, by their page and a text in them. An empty text stands for all
 // blocks of the page. The comments say what runs them instead, with the exceptions in docs/internals/testing.md.
 var unscripted = map[string][]string{
+	"start/celery.md":             {""},                                                    // make interop
 	"start/java.md":               {""},                                                    // make test-java
 	"start/nodejs.md":             {""},                                                    // make test-js
 	"start/python.md":             {""},                                                    // make test-python

@@ -45,6 +45,7 @@ type Options struct {
 	AcceptDenyPolicies bool // a Policy that denies something is stored, although it has no effect
 	PlainURLs          bool // queue URLs lack the token of the endpoint, and no message may contain it
 	InboxKeys          bool // a receiver that asks for all message attributes gets the inbox key too
+	EmptyOnOutage      bool // a long poll that meets an outage ends without messages, and without an error
 }
 
 // API is the HTTP handler of the SQS API.
@@ -62,6 +63,7 @@ type API struct {
 
 	groupBatches, keepOpen, shortKeys, acceptDenials bool // see Options
 	deleteExpired, purgeDead, plainURLs, inboxKeys   bool // likewise
+	emptyOnOutage                                    bool // likewise
 }
 
 // New returns the handler of the SQS API.
@@ -87,6 +89,7 @@ func New(o Options) (*API, error) {
 
 		groupBatches: o.GroupBatches, keepOpen: o.KeepOpen, acceptDenials: o.AcceptDenyPolicies, shortKeys: o.ShortKeys,
 		deleteExpired: o.DeleteExpired, purgeDead: o.PurgeDead, plainURLs: o.PlainURLs, inboxKeys: o.InboxKeys,
+		emptyOnOutage: o.EmptyOnOutage,
 	}, nil
 }
 

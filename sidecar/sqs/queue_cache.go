@@ -29,6 +29,8 @@ type queueLookup struct {
 	abandoned bool // the request that made the attempt went away, so err says nothing about the queue
 
 	expires time.Time // zero while the attempt runs; guarded by the cache's mutex
+	// lastWait is the queue's default wait, as of the last lookup that succeeded. The mutex guards it too.
+	lastWait time.Duration
 }
 
 // get returns the remembered queue, or calls lookUp, which must use ctx.
@@ -61,9 +63,12 @@ func (qc *queueCache) join(mailbox string, now time.Time) (l *queueLookup, mine 
 	if qc.lookups == nil || l == nil && len(qc.lookups) >= maxCachedQueues {
 		qc.lookups = map[string]*queueLookup{}
 	}
-	l = &queueLookup{done: make(chan struct{})}
-	qc.lookups[mailbox] = l
-	return l, true
+	next := &queueLookup{done: make(chan struct{})}
+	if l != nil {
+		next.lastWait = l.lastWait
+	}
+	qc.lookups[mailbox] = next
+	return next, true
 }
 
 func (qc *queueCache) run(ctx context.Context, l *queueLookup, began time.Time, lookUp func() (*queue, error),
@@ -73,13 +78,23 @@ func (qc *queueCache) run(ctx context.Context, l *queueLookup, began time.Time, 
 		qc.mu.Lock()
 		defer qc.mu.Unlock()
 		if l.expires = began; l.queue != nil {
-			l.expires = began.Add(queueFresh)
+			l.expires, l.lastWait = began.Add(queueFresh), l.queue.wait
 		}
 		close(l.done)
 	}()
 	l.queue, l.err = lookUp()
 	l.abandoned = l.err != nil && ctx.Err() != nil
 	return l.queue, l.err
+}
+
+// findLastWait returns the default wait that a queue is last known to have had, or 0.
+func (qc *queueCache) findLastWait(mailbox string) time.Duration {
+	qc.mu.Lock()
+	defer qc.mu.Unlock()
+	if l := qc.lookups[mailbox]; l != nil {
+		return l.lastWait
+	}
+	return 0
 }
 
 // forget drops what is known about a mailbox. Later requests do not use the result of a lookup that is still running.

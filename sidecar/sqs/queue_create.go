@@ -2,8 +2,10 @@ package sqs
 
 import (
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/sealmq/sealmq/client"
@@ -128,7 +130,12 @@ func (cr *creation) createMailbox() error {
 	if errors.Is(err, client.CodeExists) {
 		return nil
 	}
-	return cr.backend.OfCreation(ctx, cr.mailbox, err)
+	err = cr.backend.OfCreation(ctx, cr.mailbox, err)
+	if errors.Is(err, client.CodePermissionDenied) && cr.names.prefix == "" && strings.Contains(cr.name, "-") {
+		return fmt.Errorf("%w. If the hyphen stands for a dot, as with Celery, instead give the sidecar the "+
+			"start of the name as --sqs-prefix, and the application the rest", err)
+	}
+	return err
 }
 
 // complete gives an existing mailbox of this identity what it lacks, and compares the queue with the request.

@@ -34,7 +34,27 @@ func (c *call) listQueues(in *listQueuesInput) (*listQueuesOutput, error) {
 	urls, next, err := c.page(in.paging, c.names.ranges(in.QueueNamePrefix), func(m *client.Mailbox) (string, error) {
 		return c.names.listed(m.Name, in.QueueNamePrefix), nil
 	})
+	isWhole := in.NextToken == "" && next == "" && len(urls) < or(in.MaxResults, maxListed)
+	if err == nil && isWhole {
+		urls, err = c.addNamedQueue(urls, in.QueueNamePrefix)
+	}
 	return &listQueuesOutput{urls, next}, err
+}
+
+// addNamedQueue adds the queue with exactly this name to a listing, if GetQueueUrl would find it. A listing has only
+// the mailboxes whose statistics the identity may see, and some senders look their queue up by listing its name.
+func (c *call) addNamedQueue(urls []string, name string) ([]string, error) {
+	a, isName := c.names.address(name)
+	if name == "" || !isName || slices.Contains(urls, c.url(a.name)) {
+		return urls, nil
+	}
+	switch _, err := c.describe(a.mailbox); {
+	case err == nil:
+		return slices.Insert(urls, 0, c.url(a.name)), nil
+	case isOutage(err):
+		return nil, err
+	}
+	return urls, nil
 }
 
 // ranges returns sorted and disjoint prefixes that cover the mailboxes of all queues whose names have a prefix.

@@ -72,6 +72,11 @@ func (c *call) receiveMessage(in *receiveMessageInput) (any, error) {
 	if err = cmp.Or(in.check(), err); err != nil {
 		return nil, err
 	}
+	return c.pollThroughOutage(in, wanted)
+}
+
+// pollQueue makes one attempt of a receive that has begun at some time.
+func (c *call) pollQueue(in *receiveMessageInput, wanted selection, began time.Time) (any, error) {
 	q, err := c.queue(in.QueueURL)
 	if err != nil {
 		return nil, err
@@ -91,7 +96,7 @@ func (c *call) receiveMessage(in *receiveMessageInput) (any, error) {
 	if in.WaitTimeSeconds != nil {
 		wait = time.Duration(*in.WaitTimeSeconds) * time.Second
 	}
-	until := time.Now().Add(wait)
+	until := began.Add(wait)
 	for round := 0; round < leastRounds || poll.AttemptID == "" && time.Now().Before(until); round++ {
 		poll.Wait = time.Until(until)
 		d, err := c.backend.Receive(c.ctx, q.mailbox, poll)

@@ -45,6 +45,17 @@ func block(t *testing.T, page, language, text string) string {
 	return found[0]
 }
 
+// readSavedFile returns the block that a page tells its reader to save under a name.
+func readSavedFile(t *testing.T, page, name string) string {
+	t.Helper()
+	saved := regexp.MustCompile("(?ms)^Save this as `" + regexp.QuoteMeta(name) + "`.*?^```\\w+\n(.*?)^```")
+	match := saved.FindStringSubmatch(readDocument(t, page))
+	if match == nil {
+		t.Fatalf("%s has no file %s", page, name)
+	}
+	return match[1]
+}
+
 // terminal is where a reader of the documents works: a directory and some variables.
 type terminal struct {
 	dir string

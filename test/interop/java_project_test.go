@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 )
@@ -41,16 +40,7 @@ func (j javaProject) write(t *testing.T, name, text string) {
 	check(t, os.WriteFile(path, []byte(text), 0o600))
 }
 
-// readJavaFile returns the block that the page tells its reader to save under a name.
-func readJavaFile(t *testing.T, name string) string {
-	t.Helper()
-	saved := regexp.MustCompile("(?ms)^Save this as `" + regexp.QuoteMeta(name) + "`.*?^```\\w+\n(.*?)^```")
-	match := saved.FindStringSubmatch(readDocument(t, javaPage))
-	if match == nil {
-		t.Fatalf("%s has no file %s", javaPage, name)
-	}
-	return match[1]
-}
+func readJavaFile(t *testing.T, name string) string { return readSavedFile(t, javaPage, name) }
 
 // operate runs sealmq as the operator, and returns its output.
 func (j javaProject) operate(t *testing.T, arguments string) string {

@@ -1,9 +1,12 @@
 package program
 
 import (
+	"bytes"
 	"context"
+	"fmt"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"time"
 	"unsafe"
 
@@ -39,6 +42,23 @@ func reapOrphans(programs *Set) (stop func()) {
 // AdoptOrphans makes this process the parent of the processes that programs leave behind, so that it can tell when they
 // have ended. Call it before [NewSet].
 func AdoptOrphans() { unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) }
+
+// HasDetached reports whether a program that has ended has left a running process outside its group, such as a daemon.
+// It sees only the orphans that this process has adopted.
+func (s *Set) HasDetached(r *Run) bool {
+	files, _ := filepath.Glob("/proc/[0-9]*/stat")
+	for _, file := range files {
+		text, _ := os.ReadFile(file)
+		var id, parent, group int
+		var state string
+		fmt.Sscan(string(text), &id)
+		fmt.Sscan(string(text[bytes.LastIndexByte(text, ')')+1:]), &state, &parent, &group)
+		if parent == os.Getpid() && state != "Z" && group != r.id && id != s.guard.cmd.Process.Pid {
+			return true
+		}
+	}
+	return false
+}
 
 func inheritsOrphans() bool {
 	var subreaper int32

@@ -7,3 +7,6 @@ func reapOrphans(*Set) (stop func()) { return func() {} }
 
 // AdoptOrphans does nothing, for the same reason.
 func AdoptOrphans() {}
+
+// HasDetached reports false, for the same reason.
+func (*Set) HasDetached(*Run) bool { return false }

@@ -65,6 +65,10 @@ func (s *command) runProgram(ctx context.Context, flags *pflag.FlagSet, args []s
 	s.config.Log.Info("started the program", "url", running.URL(), "identity", running.Backend().Name())
 	err = followProgram(ctx, run, running, signals)
 	s.finishProgram(ctx, run, running)
+	if programs.HasDetached(run) {
+		s.config.Log.Warn("the program has left a detached process, which has no sidecar from now on: stop that " +
+			"process, and run the program in the foreground, without an option such as --detach or --daemon")
+	}
 	return err
 }
 

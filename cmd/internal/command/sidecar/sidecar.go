@@ -121,6 +121,8 @@ func NewCommand(a *cli.App) *cobra.Command {
 		"leave the endpoint's token out of queue URLs, for clients that post to the endpoint")
 	flags.BoolVar(&cfg.SQSInboxKeys, "sqs-inbox-keys", false,
 		"add the attribute sqs:inbox-key for SQS receivers that ask for all attributes")
+	flags.BoolVar(&cfg.SQSEmptyOnOutage, "sqs-empty-on-outage", false,
+		"let an SQS long poll end empty in an outage, for consumers that do not survive an error")
 	flags.BoolVar(&cfg.ShortHandles, "short-handles", false,
 		"hand out handles without a digest, during a rolling upgrade of sidecars")
 	flags.StringVar(&s.memory, "memory", "128MiB", "`SIZE` of the memory for the bodies of running requests")
