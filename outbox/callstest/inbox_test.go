@@ -4,11 +4,13 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"log/slog"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/clienttest"
 	"github.com/sealmq/sealmq/client/handlertest"
 	"github.com/sealmq/sealmq/client/postgres"
 	"github.com/sealmq/sealmq/outbox"
@@ -121,6 +123,33 @@ func TestLockedKeyPostponesOnlyItsMessage(t *testing.T) {
 			}, "default_transaction_isolation = '"+level+"'")
 		})
 	}
+}
+
+func TestWorkerLogsALockedKeyAndCountsNoFailure(t *testing.T) {
+	withDrivers(t, func(s site) {
+		ctx, stop := context.WithCancel(s.Context())
+		defer stop()
+		var log strings.Builder
+		cluster := clienttest.Start(s)
+		o := cluster.Identity("billing")
+		o.Logger = slog.New(slog.NewTextHandler(&log, nil))
+		billing := cluster.Connect(o)
+		must(billing.CreateMailbox(ctx, "orders", client.With(client.FailuresSetting(1))))
+		must(billing.Send(ctx, "orders", nil))
+		s.check(billing.Work(ctx, "orders", func(ctx context.Context, m *client.Message) (err error) {
+			defer stop()
+			s.handleOnce(ctx, m, func(tx) error {
+				err = s.handleOnce(ctx, m, charge)
+				return err
+			})
+			return err
+		}))
+		box := must(billing.ShowMailbox(s.Context(), "orders"))
+		billing.Close()
+		if box.Parked != 1 || !strings.Contains(log.String(), `msg="a job was postponed, because another`) {
+			s.Errorf("%d messages are delayed, and the log has: %s", box.Parked, &log)
+		}
+	})
 }
 
 // The snapshot of the second transaction is older than the commit of the first.
