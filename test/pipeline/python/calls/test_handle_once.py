@@ -242,6 +242,32 @@ async def test_a_cancellation_at_any_moment_leaves_sqlalchemy_usable(site, count
     await cancel_at_each_moment(site, count_rows)
 
 
+@pytest.mark.only("psycopg, connection", "async")
+async def test_a_cancellation_at_any_moment_leaves_a_connection_idle_or_closed(site):
+    for moment in itertools.count():
+        message, db = await site.receive(), await psycopg.AsyncConnection.connect(site.url)
+        task = asyncio.ensure_future(CancelledAt(moment, site.handle_once(message, partial(charge, site), db)))
+        await asyncio.wait([task])
+        state = db.info.transaction_status.name
+        await db.close()
+        assert state in ("IDLE", "UNKNOWN")
+        if not task.cancelled():
+            break
+    task.result()
+    assert moment > 2
+
+
+@pytest.mark.only("async")
+async def test_two_jobs_cannot_share_a_connection_or_a_session(site, count_rows):
+    messages = [await site.receive(), await site.receive()]
+    async with site.connect() as db:
+        shared = db() if site.kind == "scoped session" else db
+        calls = [site.handle_once(message, partial(charge, site), shared) for message in messages]
+        first, second = await asyncio.gather(*calls, return_exceptions=True)
+    assert first is None and "already open" in str(second)
+    assert count_rows() == [1, 1, 1]
+
+
 async def cancel_at_each_moment(site, count_rows):
     """Cancel the call at its first wait, then at its second, and so on, until it has succeeded."""
     await site.handle_once(await site.receive(), partial(charge, site))
