@@ -29,9 +29,15 @@ FRAMEWORKS = {
 }
 
 
-def read_commands(section):
-    (block,) = re.findall(r"^```sh\n(.*?)^```", SECTIONS[section], re.M | re.S)
-    return block.splitlines()
+def read_commands(text):
+    return "".join(re.findall(r"^```sh\n(.*?)^```", text, re.M | re.S)).splitlines()
+
+
+def edit(source: str, changes: dict[str, str]) -> str:
+    for old, new in changes.items():
+        assert old in source, f"the page no longer has {old}"
+        source = source.replace(old, new)
+    return source
 
 
 def read_files(section):
@@ -49,7 +55,7 @@ def create_database() -> str:
 
 
 class Project:
-    def __init__(self, framework, directory, database_url):
+    def __init__(self, framework, directory, database_url, home=None):
         folder, self.migrate, self._server = FRAMEWORKS[framework]
         self.framework = framework
         self.directory = directory
@@ -58,16 +64,23 @@ class Project:
         self._environment = {
             "PATH": self.path,
             "PYTHONPATH": sysconfig.get_path("purelib"),  # The program flask belongs to the base environment.
-            "HOME": str(directory),
+            "HOME": str(home or directory),
             "SEALMQ_DATABASE": database_url,
             "DATABASE_URL": re.sub(r"^\w+", "postgresql+psycopg", database_url),
         }
-        if framework == "Django":
-            self._environment["DJANGO_SETTINGS_MODULE"] = "settings"
         shutil.copytree(HERE / "projects" / folder, directory, dirs_exist_ok=True)
-        for name, source in (read_files("Set up") | read_files(framework)).items():
-            (directory / name).parent.mkdir(parents=True, exist_ok=True)
-            (directory / name).write_text(source)
+        if framework == "Django":  # The guide no longer prints this project.
+            self._environment["DJANGO_SETTINGS_MODULE"] = "settings"
+            self.service, self.worker = "shop", "SEALMQ_CONTEXT=shop.creds python manage.py work"
+        else:
+            self.service, self.worker = "store", read_commands(SECTIONS[framework])[0]
+            for name, source in (read_files(framework) | read_files("Report errors to Sentry")).items():
+                (directory / name).write_text(source)
+
+    def find_handler(self):
+        """Return the path of the file with the worker's handler."""
+        (path,) = (path for path in self.directory.rglob("*.py") if "def bill(" in path.read_text())
+        return path
 
     def run(self, command):
         """Run a line as a shell would, which remembers an export."""
@@ -79,8 +92,15 @@ class Project:
     def start(self, name, command, **options):
         with open(self.directory / f"{name}.log", "a") as log:
             options |= {"cwd": self.directory, "env": self._environment, "stderr": log}
-            self._started.append(Program(["/bin/sh", "-c", f"exec {command}"], **options))
+            self._started.append(Program(["/bin/sh", "-c", f"exec /usr/bin/env {command}"], **options))
         return self._started[-1]
+
+    def start_cluster(self, name, command):
+        """Wait for the last line of `sealmq dev`, as a reader would."""
+        nodes = self.start(name, command)
+        while "In another terminal" not in nodes.read():
+            pass
+        return nodes
 
     def read_log(self, name):
         return (self.directory / f"{name}.log").read_text()
@@ -88,7 +108,8 @@ class Project:
     def start_web_server(self):
         with socket.create_server(("127.0.0.1", 0)) as listener:
             self._url = f"http://127.0.0.1:{listener.getsockname()[1]}"
-            self.start("web", self._server.format(listener.fileno()), pass_fds=[listener.fileno()])
+            command = f"SEALMQ_CONTEXT={self.service}.creds {self._server.format(listener.fileno())}"
+            self.start("web", command, pass_fds=[listener.fileno()])
 
     def post(self, path, limit=PATIENCE):
         """Return the status of the answer."""

@@ -1,17 +1,25 @@
-"""Runs the code of docs/guides/python-frameworks.md for $FRAMEWORK. frameworks_test.go provides the server."""
+"""Runs the code of docs/guides/python-frameworks.md for $FRAMEWORK. frameworks_test.go provides the server.
 
+For Django, it runs the command that the guide of 0.6.0 printed.
+"""
+
+import json
 import os
+import re
+import shutil
 import signal
 import time
+from contextlib import closing
 
 import psycopg
 import pytest
 import sealmq
 from helpers import PATIENCE, eventually, is_empty
 
-from project import HERE, Project, create_database, read_commands
+from project import HERE, SECTIONS, Project, create_database, edit, read_commands
 
 FRAMEWORK = os.environ["FRAMEWORK"]
+TUTORIAL = (HERE / "../../docs/start/python.md").read_text()
 CONCURRENCY = 8
 SEND_TIMEOUT = 3
 # Without the guide's limits, a send waits for 30 seconds.
@@ -21,6 +29,8 @@ CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'the
 CREATE CONSTRAINT TRIGGER refuse AFTER UPDATE ON shop_order INITIALLY DEFERRED
     FOR EACH ROW WHEN (NEW.id = 1) EXECUTE FUNCTION refuse()
 """
+
+only_printed = pytest.mark.skipif(FRAMEWORK == "Django", reason="the guide does not print this project")
 
 
 @pytest.fixture
@@ -43,23 +53,40 @@ def project(tmp_path, database_url):
 
 @pytest.fixture
 def cluster(project):
-    """Follows the guide's set-up, and starts the web server. The result is the process of the nodes."""
-    nodes = project.start("cluster", "sealmq dev --nodes 1 --port 0 --output json")
-    nodes.read()
-    project.run("sealmq --as admin org enforce --yes")
-    project.run(project.migrate)
-    *steps, relay = read_commands("Set up")
-    for step in steps:
-        project.run(step)
-    project.start("relay", relay)
-    project.start_web_server()
+    """The process of the nodes."""
+    nodes = follow_set_up(project)
+    project.run(f"sealmq --context {project.service}-dev/context.toml --as admin org enforce --yes")
     return nodes
 
 
 @pytest.fixture
 def mq(project, cluster):
-    with sealmq.connect(project.directory / "shop.creds") as client:
+    with sealmq.connect(project.directory / f"{project.service}.creds") as client:
         yield client
+
+
+def follow_set_up(project):
+    project.run(project.migrate)  # The guide assumes the tables of the models.
+    dev, *steps, relay = read_commands(SECTIONS["Set up"].replace("store", project.service))
+    nodes = project.start_cluster("cluster", dev)
+    for step in steps:
+        project.run(step)
+    project.start("relay", relay)
+    return nodes
+
+
+def follow_tutorial(project, directory):
+    """Leave the tutorial's files in the directory, and its cluster running as the default context."""
+    (dev,) = (command for command in read_commands(TUTORIAL) if command.startswith("sealmq dev"))
+    directory.mkdir(exist_ok=True)
+    project.start_cluster("tutorial", f"/bin/sh -c 'cd {directory} && exec {dev} --port 0'")
+    for command in read_commands(TUTORIAL):
+        if command.startswith("sealmq service"):
+            project.run(f"cd {directory} && {command}")
+    for name, source in re.findall(r"as `(\S+\.py)`[^\n]*:\n\n```python\n(.*?)^```", TUTORIAL, re.M | re.S):
+        assert not (project.directory / name).exists(), "the guide would overwrite this file of the tutorial"
+        (directory / name).write_text(source)
+    assert (directory / "shop.creds").exists() and (directory / "worker.py").exists()
 
 
 def ask(database, query):
@@ -70,22 +97,65 @@ def place_orders(project, count):
     assert [project.post("/orders") for _ in range(count)] == [200] * count
 
 
-def test_the_code_is_clean_and_its_test_passes(project):
+@only_printed
+@pytest.mark.parametrize("tutorial", [None, "project", "elsewhere"])
+def test_six_printed_commands_lead_to_the_first_job(tmp_path, database_url, database, tutorial):
+    worker, order = read_commands(SECTIONS[FRAMEWORK])
+    assert len(read_commands(SECTIONS["Set up"] + SECTIONS[FRAMEWORK])) <= 6
+    with closing(Project(FRAMEWORK, tmp_path / "project", database_url, home=tmp_path)) as project:
+        if tutorial:
+            follow_tutorial(project, tmp_path / tutorial)
+        follow_set_up(project)
+        project.start("worker", worker)
+        project.run(order)
+        eventually(lambda: "order 1 is billed" in project.read_log("worker"))
+        assert ask(database, "SELECT array_agg(order_id) FROM shop_invoice") == [1]
+
+        (add,) = (command for command in read_commands(SECTIONS["Set up"]) if "service add" in command)
+        project.run(re.sub(r"store(?!-dev)", "second", add))
+        project.run("sealmq service add third --sends store.orders --out third.creds")
+
+
+@only_printed
+def test_the_code_is_clean_and_its_test_passes_twice_in_one_process(project):
     project.run(f"ruff check --no-cache --config {HERE}/ruff.toml")
     project.run(f"ruff format --no-cache --config {HERE}/ruff.toml --diff")
-    if FRAMEWORK != "Django":  # Django creates a test database itself.
-        project.run(f"{project.migrate} && sealmq outbox init")
+    project.run(f"{project.migrate} && sealmq outbox init")
+    shutil.copy(project.directory / "test_store.py", project.directory / "test_second.py")
     project.run("python -m pytest -q")
+
+
+@only_printed
+def test_each_report_to_sentry_names_the_user_of_its_own_job(project, mq):
+    shutil.copy(HERE / "reports.py", project.directory)
+    path = project.find_handler()
+    handler = "reports.fail_async" if FRAMEWORK == "FastAPI" else "reports.fail"
+    source = edit(path.read_text(), {", bill, ": f", {handler}, around=monitoring.report_job, "})
+    path.write_text("import monitoring, reports\n" + source)
+    users = [f"user{number}" for number in range(2 * CONCURRENCY)]
+    mq.ensure_mailbox("store.orders", failures=1)
+    for user in users:
+        mq.send("store.orders", user)
+
+    worker = project.start("worker", project.worker)
+    eventually(lambda: mq.show_mailbox("store.orders").dead == len(users))
+    worker.send_signal(signal.SIGTERM)
+    assert worker.wait(PATIENCE) == 0
+    reports = [json.loads(line) for line in project.read_log("sentry").splitlines()]
+    failures = [report for report in reports if "exception" in report]  # The others are the sidecar's log.
+    assert not any(report.get("user") for report in reports if report not in failures)
+    named = [(report["exception"]["values"][-1]["value"], report.get("user", {}).get("id", "")) for report in failures]
+    assert sorted(named) == sorted((user, user) for user in users)
 
 
 def test_200_jobs_leave_200_rows(project, database, mq):
     def await_invoices(count):
-        eventually(lambda: ask(database, "SELECT count(*) FROM shop_invoice") >= count and is_empty(mq, "shop.orders"))
+        eventually(lambda: ask(database, "SELECT count(*) FROM shop_invoice") >= count and is_empty(mq, box))
 
     sessions = "FROM pg_stat_activity WHERE datname = current_database() AND application_name = 'worker'"
-    (command,) = read_commands(FRAMEWORK)
-    command = f"/usr/bin/env PGAPPNAME=worker {command}"
-    mq.ensure_mailbox("shop.orders", backoff=0.1, backoff_max=0.1)
+    box, command = f"{project.service}.orders", f"PGAPPNAME=worker {project.worker}"
+    mq.ensure_mailbox(box, backoff=0.1, backoff_max=0.1)
+    project.start_web_server()
     database.execute((HERE / "faults.sql").read_text())
 
     # All handlers commit at once, each in its own session. Their worker dies before it can acknowledge.
@@ -114,12 +184,15 @@ def test_200_jobs_leave_200_rows(project, database, mq):
     assert 0 < project.read_log("worker").count("ERROR:sealmq:") <= errors + disconnects
 
 
+@only_printed
 def test_a_send_follows_its_commit_and_fails_fast_in_an_outage(project, database, cluster, mq):
+    mq.ensure_mailbox("store.mails")
+    project.start_web_server()
     place_orders(project, 3)
     database.execute(REFUSE_COMMIT_OF_ORDER_1)
     assert project.post("/orders/1/ship") == 500
     eventually(lambda: project.post("/orders/2/ship") == 200)  # A busy machine can exceed the send's timeout.
-    assert [stored.message.json() for stored in mq.peek("shop.mails")] == [{"order": 2}]
+    assert [stored.message.json() for stored in mq.peek("store.mails")] == [{"order": 2}]
 
     # A node that has just frozen is no known outage, so only the send's own timeout ends this request.
     cluster.send_signal(signal.SIGSTOP)

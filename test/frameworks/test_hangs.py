@@ -20,7 +20,7 @@ import sealmq
 from sealmq.testing import Cluster
 
 from partner import HANGING, NEXT, Partner
-from project import HERE, Project, create_database, read_commands
+from project import HERE, Project, create_database, edit
 
 REPOSITORY = HERE.parents[1]
 LIMIT, GRACE = 6, 3
@@ -35,13 +35,6 @@ def read_page(path: str, pattern: str) -> str:
 
 def read_tutorial(name: str, language: str) -> str:
     return read_page(f"start/{name}.md", rf"^```{language}\n(.*?)^```")
-
-
-def edit(source: str, changes: dict[str, str]) -> str:
-    for old, new in changes.items():
-        assert old in source, f"the page no longer has {old}"
-        source = source.replace(old, new)
-    return source
 
 
 def add_call(source: str, call: str) -> str:
@@ -61,14 +54,16 @@ def write_python(project: Project, box: str, call: str) -> str:
 
 
 def write_framework(project: Project, box: str, call: str) -> str:
-    (path,) = (path for path in project.directory.rglob("*.py") if "def bill(" in path.read_text())
-    source = edit(add_call(path.read_text(), call), {'"shop.orders"': f'"{box}"'})
+    path = project.find_handler()
+    source = edit(add_call(path.read_text(), call), {f'"{project.service}.orders"': f'"{box}"'})
+    if project.framework == "Django":
+        source = edit(source, {"around=": "own_process=True, around="})
     if call == "call_in_async_django":
         shutil.copytree(HERE / "projects/django", project.directory, dirs_exist_ok=True)
         source = "import os, django\nos.environ['DJANGO_SETTINGS_MODULE'] = 'settings'\ndjango.setup()\n" + source
     path.write_text(source)
     project.run(f"{project.migrate} && sealmq outbox init")
-    return read_commands(project.framework)[0]
+    return project.worker
 
 
 def write_script(project: Project, box: str, call: str) -> str:
@@ -196,11 +191,12 @@ class Trial:
 
 
 def run_case(name: str, directory: Path, mq: sealmq.Client, credentials: Path) -> None:
-    case, box, is_over = CASES[name], f"shop.{name}", threading.Event()
+    case, box, is_over = CASES[name], f"store.{name}", threading.Event()
     mq.ensure_mailbox(box, failures=3, backoff=0.1, backoff_max=0.2)
     project = Project(case.framework, directory, create_database())
     with closing(Partner(case.bad_answer)) as partner, closing(project), ThreadPoolExecutor(2) as loops:
         shutil.copytree(HERE / "hangs", directory, dirs_exist_ok=True)
+        shutil.copy(credentials, directory / f"{project.service}.creds")
         project.run(f"export PARTNER={partner.port}")
         project.run(f"export SEALMQ_CONTEXT={credentials}")
         project.run(f"export PYTHONPYCACHEPREFIX={directory.parent}/compiled")
@@ -221,7 +217,7 @@ def runs(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactor
     """Starts all selected cases at once, because they mostly wait."""
     names = [name for name in CASES if any(f"[{name}]" in item.name for item in request.session.items)]
     with Cluster() as cluster, ThreadPoolExecutor(len(names)) as pool:
-        mq, credentials = cluster.connect("shop", owns=["shop.>"]), cluster.add_service("shop")
+        mq, credentials = cluster.connect("store", owns=["store.>"]), cluster.add_service("store")
         yield {name: pool.submit(run_case, name, tmp_path_factory.mktemp(name), mq, credentials) for name in names}
 
 

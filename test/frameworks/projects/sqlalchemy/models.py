@@ -1,12 +1,9 @@
 """The models that the guide assumes for Flask and FastAPI. As a program, this file creates their tables."""
 
-import logging
 import os
 
 from sqlalchemy import create_engine
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
-
-logging.basicConfig()  # The test counts the failures in the log.
 
 
 class Base(DeclarativeBase):

@@ -2,4 +2,4 @@ from django.urls import path
 
 from shop import views
 
-urlpatterns = [path("orders", views.place_order), path("orders/<int:order_id>/ship", views.ship_order)]
+urlpatterns = [path("orders", views.place_order)]

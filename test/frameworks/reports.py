@@ -1,0 +1,31 @@
+"""Handlers that name their user to Sentry and fail, eight at a time. The reports go to sentry.log, and to no server."""
+
+import asyncio
+import json
+import threading
+
+import sentry_sdk
+
+_threads, _tasks = threading.Barrier(8), asyncio.Barrier(8)
+
+
+class LocalTransport(sentry_sdk.Transport):
+    def capture_envelope(self, envelope):
+        if event := envelope.get_event():
+            with open("sentry.log", "ab", buffering=0) as log:
+                log.write(json.dumps(event).encode() + b"\n")
+
+
+def fail(message):
+    sentry_sdk.set_user({"id": message.text()})
+    _threads.wait()
+    raise RuntimeError(message.text())
+
+
+async def fail_async(message):
+    sentry_sdk.set_user({"id": message.text()})
+    await _tasks.wait()
+    raise RuntimeError(message.text())
+
+
+sentry_sdk.init(transport=LocalTransport(), include_local_variables=False)
