@@ -94,6 +94,8 @@ FRAMEWORKS_LISTS = $(FRAMEWORKS)/packages.txt $(PYTHON_LINTERS)
 FRAMEWORKS_ENV = $(call prefix,frameworks,$(FRAMEWORKS_LISTS))
 FRAMEWORKS_VENV = $(CURDIR)/bin/frameworks-venv
 
+DJANGO_ENV = $(call prefix,django,test/django/packages.txt)
+
 STORES_LIST = cmd/sealmq/toolstest/testdata/stores.txt
 STORES_ENV = $(call prefix,stores,$(STORES_LIST))
 
@@ -225,11 +227,25 @@ test-pip: build python-tools ## pip install from the wheel and from Git, with th
 	  -p no:cacheprovider -o faulthandler_timeout=900 -o faulthandler_exit_on_timeout=true installtests $(if $(RUN),-k '$(RUN)')
 
 test-frameworks: export PATH := $(PATH):$(PIPELINE_ENV)/bin
-test-frameworks: build pipeline-tools client/typescript/node_modules/.package-lock.json ## the code of the guide for Django, Flask and FastAPI, and jobs that hang in every guide's worker; needs PostgreSQL and micromamba; RUN= for one, such as Flask or Hangs
+test-frameworks: build pipeline-tools client/typescript/node_modules/.package-lock.json ## the code of the guide for Flask and FastAPI, the Django command of 0.6.0, and jobs that hang in every guide's worker; needs PostgreSQL and micromamba; RUN= for one, such as Flask or Hangs
 	cd client/typescript && npx tsc
 	@$(call conda,$(FRAMEWORKS_ENV),$(FRAMEWORKS_LISTS))
 	$(call venv,$(FRAMEWORKS_ENV),$(FRAMEWORKS_VENV))
 	$(TEST) -count=1 -v -run 'TestGuide/$(RUN)' ./$(FRAMEWORKS) -python '$(FRAMEWORKS_VENV)/bin/python'
+
+test-django: build ## the Django application and its page; needs PostgreSQL, memcached and micromamba; RUN= for some tests
+	@$(call conda,$(DJANGO_ENV),test/django/packages.txt)
+	$(call venv,$(DJANGO_ENV),$(CURDIR)/bin/django-venv)
+	PATH="$$PATH:$(DJANGO_ENV)/bin" $(TEST) -count=1 -v ./test/django -python '$(CURDIR)/bin/django-venv/bin/python' -select '$(RUN)'
+
+test-django-versions: build ## the same with Django 5.2 and psycopg2, and with the newest Django and asgiref; also needs PyPI
+	@$(call conda,$(DJANGO_ENV),test/django/packages.txt)
+	$(call venv,$(DJANGO_ENV),$(CURDIR)/bin/django-oldest)
+	$(call venv,$(DJANGO_ENV),$(CURDIR)/bin/django-newest)
+	bin/django-oldest/bin/python -m pip install --quiet 'django==5.2.*' psycopg2-binary
+	bin/django-newest/bin/python -m pip install --quiet --upgrade django asgiref
+	PATH="$$PATH:$(DJANGO_ENV)/bin" $(TEST) -count=1 -v ./test/django -select '$(RUN)' \
+	  -python '$(CURDIR)/bin/django-oldest/bin/python,$(CURDIR)/bin/django-newest/bin/python'
 
 bench-python: python-package client/typescript/node_modules/.package-lock.json ## the Python package beside boto3 and the Node.js client, in about ten minutes; AGAINST= a Python with another version
 	cd client/typescript && npx tsc
@@ -325,13 +341,13 @@ PYTHON_PROGRAMS = $(foreach f,$(call sources,'*.py'),$(if $(filter test_% confte
 mypy = $(foreach d,$(sort $(dir $2)),'$1/bin/mypy' --cache-dir '$1/mypy' --config-file tools/lint/mypy.ini \
   $(filter $(wildcard $d*.py),$2) &&) true
 
-# The projects in FRAMEWORKS are complete only with the code of the guide, so mypy leaves them out.
+# The projects in FRAMEWORKS and test/django are fixtures that only their tests complete, so mypy leaves them out.
 lint-python: python-tools interop-python pipeline-tools
 	@'$(PACKAGE_ENV)/bin/ruff' check --no-cache $(call sources,'*.py')
 	@'$(PACKAGE_ENV)/bin/ruff' format --no-cache --diff $(call sources,'*.py')
 	cd client/python && '$(PACKAGE_ENV)/bin/mypy' --cache-dir '$(PACKAGE_ENV)/mypy'
 	@$(call mypy,$(PIPELINE_ENV),$(filter $(PIPELINE)/%,$(PYTHON_PROGRAMS)))
-	@$(call mypy,$(PYTHON_ENV),$(filter-out client/python/% $(PIPELINE)/% $(FRAMEWORKS)/%,$(PYTHON_PROGRAMS)))
+	@$(call mypy,$(PYTHON_ENV),$(filter-out client/python/% $(PIPELINE)/% $(FRAMEWORKS)/% test/django/%,$(PYTHON_PROGRAMS)))
 
 # The client is compiled first, because other projects import its declarations.
 lint-js: lint-js-tools
@@ -456,5 +472,5 @@ fuzz: ## every fuzz target for ten seconds on one CPU; FUZZTIME= for another tim
 	  xargs -n 2 -P "$$(getconf _NPROCESSORS_ONLN)" sh -c \
 	  '$(GO) test -vet=off -run "^$$" -fuzz "^$$1$$" -fuzztime $(FUZZTIME) -parallel 1 "$$0" || { echo "$$1 has failed" >&2; exit 1; }'
 
-.PHONY: help ci release-check lint lint-tools lint-js-tools lint-shell lint-python lint-js lint-go rekeys test-repo build packages test-packages vulns demo test test-race test-full test-tools test-outbox test-postgres test-pipeline pipeline-tools test-js python-tools python-package test-python test-guides test-pip test-frameworks bench-python conformance lies lies-planted interop interop-python test-celery test-java docs chart test-deploy browser check promises claims bench bench-peers bench-topics bench-readme generate prove prove-sample sim sim-years sim-exact sim-planted stores soak fuzz
+.PHONY: help ci release-check lint lint-tools lint-js-tools lint-shell lint-python lint-js lint-go rekeys test-repo build packages test-packages vulns demo test test-race test-full test-tools test-outbox test-postgres test-pipeline pipeline-tools test-js python-tools python-package test-python test-guides test-pip test-frameworks test-django test-django-versions bench-python conformance lies lies-planted interop interop-python test-celery test-java docs chart test-deploy browser check promises claims bench bench-peers bench-topics bench-readme generate prove prove-sample sim sim-years sim-exact sim-planted stores soak fuzz
 .DEFAULT_GOAL := help

@@ -15,6 +15,7 @@ import (
 // blocks of the page. The comments say what runs them instead, with the exceptions in docs/internals/testing.md.
 var unscripted = map[string][]string{
 	"start/celery.md":             {""},                                                    // make interop
+	"start/django.md":             {""},                                                    // make test-django
 	"start/java.md":               {""},                                                    // make test-java
 	"start/nodejs.md":             {""},                                                    // make test-js
 	"start/python.md":             {""},                                                    // make test-python

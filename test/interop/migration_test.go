@@ -1,6 +1,7 @@
 package interop
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -19,6 +20,14 @@ func followMigration(t *testing.T, term terminal) {
 	term.env = slices.Concat(term.env, amazonCredentials, []string{"OTHER_SERVICES=" + otherServices})
 	term.prints(t, "sh", block(t, page, "sh", "service add"))
 	check(t, os.WriteFile(filepath.Join(term.dir, "tasks.py"), []byte(block(t, page, "python", "Celery(")), 0o600))
+
+	for _, program := range []string{"python3 python/switch_queue.py", "node node/switch-queue.js"} {
+		program = strings.Replace(program, " ", " "+filepath.Join(repository, "test/interop")+"/", 1)
+		for _, step := range [][2]string{{"billing", "create"}, {"shop", "send"}, {"billing", "receive"}} {
+			command := fmt.Sprintf(`sealmq --context %s.creds sidecar -- sh -c '%s %s 2>&1'`, step[0], program, step[1])
+			equal(t, "the complaints of "+command, term.start(t, "sh", command).wait(t), "")
+		}
+	}
 
 	consume, produce, _ := strings.Cut(block(t, page, "sh", "sidecar -- celery"), "\n")
 	worker := term.start(t, "sh", "exec "+consume+" --concurrency 1 --loglevel INFO")

@@ -1,11 +1,10 @@
 """The command sealmq."""
 
 import os
-import signal
 import sys
 
 from ._errors import ConfigError
-from ._program import explain_start_failure, find_program
+from ._program import become_program, find_program
 
 
 def main() -> None:
@@ -15,13 +14,9 @@ def main() -> None:
         if os.path.realpath(program) == os.path.realpath(sys.argv[0]):  # This command would start itself without end.
             del os.environ["SEALMQ_PROGRAM"]
             program = find_program(None)
-        # Python ignores this signal, and the program would inherit that.
-        signal.signal(signal.SIGPIPE, signal.SIG_DFL)
-        os.execv(program, [program, *sys.argv[1:]])
+        become_program(program, sys.argv[1:], os.environ)
     except ConfigError as error:
         sys.exit(f"sealmq: {error}")
-    except OSError as error:
-        sys.exit(f"sealmq: {explain_start_failure(program, error)}")
 
 
 if __name__ == "__main__":

@@ -247,6 +247,7 @@ class Client:
         finally:
             for worker in workers:
                 worker.flask.close()
+                worker.caches.close()
                 del self._workers[worker]
 
     def receive(

@@ -65,7 +65,7 @@ def choose_endpoint(path: str | os.PathLike[str] | None, options: ConnectOptions
     timeout = _DEFAULT_TIMEOUT if given is None else to_seconds("timeout", given)
     if timeout == 0:
         raise make_config_error("timeout must be above zero", "Leave it out for the default of 30 seconds")
-    credentials = _choose_credentials(path, options.get("credentials"))
+    credentials = choose_credentials(path, options.get("credentials"))
     url = options.get("url")
     if url is None and not credentials:
         url = os.environ.get(_URL) or None
@@ -78,7 +78,7 @@ def choose_endpoint(path: str | os.PathLike[str] | None, options: ConnectOptions
     return _check_remote(url, timeout, options)
 
 
-def _choose_credentials(path: str | os.PathLike[str] | None, text: str | None) -> dict[str, str]:
+def choose_credentials(path: str | os.PathLike[str] | None, text: str | None) -> dict[str, str]:
     """Return the variable that gives the child its credentials, or nothing."""
     if path is not None and text is not None:
         raise make_config_error("connect has both a path and credentials", "Pass only one of them")
@@ -94,6 +94,18 @@ def _choose_credentials(path: str | os.PathLike[str] | None, text: str | None) -
     if "BEGIN SEALMQ" in os.fspath(path):  # An error about the path would show the keys.
         raise make_config_error("the path is the text of a credentials file", "Pass it as credentials=TEXT")
     return {_CONTEXT: os.path.abspath(path)}
+
+
+def replace_credentials(credentials: dict[str, str]) -> dict[str, str]:
+    """Return the environment of this process, for a program that is to use only these credentials."""
+    environment = {
+        name: value
+        for name, value in os.environ.items()
+        if name not in (_CREDENTIALS, _CONTEXT) and not name.startswith("SEALMQ_SIDECAR_")
+    }
+    if environment.get(_PASSPHRASE_FILE):
+        environment[_PASSPHRASE_FILE] = os.path.abspath(environment[_PASSPHRASE_FILE])
+    return environment | credentials
 
 
 def _plan_child(credentials: dict[str, str], timeout: float, options: ConnectOptions) -> Endpoint:
@@ -117,15 +129,8 @@ def _plan_child(credentials: dict[str, str], timeout: float, options: ConnectOpt
             )
         command += [f"--outage-timeout={seconds:.3f}s"]
     token = secrets.token_urlsafe(32)
-    environment = {
-        name: value
-        for name, value in os.environ.items()
-        if name not in (_CREDENTIALS, _CONTEXT) and not name.startswith("SEALMQ_SIDECAR_")
-    }
-    if environment.get(_PASSPHRASE_FILE):
-        environment[_PASSPHRASE_FILE] = os.path.abspath(environment[_PASSPHRASE_FILE])
     parent_dir = options.get("runtime_dir")
-    child = Child(command, {**environment, **credentials, _TOKEN: token}, os.fspath(parent_dir or "") or None)
+    child = Child(command, {**replace_credentials(credentials), _TOKEN: token}, os.fspath(parent_dir or "") or None)
     return Endpoint(token, timeout, child)
 
 

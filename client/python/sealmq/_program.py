@@ -1,9 +1,12 @@
-"""Finds the program sealmq."""
+"""Finds and starts the program sealmq."""
 
 import os
 import platform
 import shutil
+import signal
 import sys
+from collections.abc import Mapping, Sequence
+from typing import NoReturn
 
 from ._errors import ConfigError, make_config_error
 
@@ -30,6 +33,15 @@ def find_program(chosen: "str | os.PathLike[str] | None") -> str:
             f"this installation has no program for {platform.system()} on {platform.machine()}", _OTHER_WAYS
         )
     return PACKAGED_PROGRAM
+
+
+def become_program(program: str, arguments: Sequence[str], environment: Mapping[str, str]) -> NoReturn:
+    """Replace this process with the program."""
+    signal.signal(signal.SIGPIPE, signal.SIG_DFL)  # Python ignores this signal, and the program would inherit that.
+    try:
+        os.execve(program, [program, *arguments], environment)
+    except OSError as error:
+        raise explain_start_failure(program, error) from error
 
 
 def explain_start_failure(program: str, error: OSError) -> ConfigError:

@@ -1,12 +1,13 @@
-"""What surrounds each call of a handler: a Flask application context, and the application's hook."""
+"""What surrounds each call of a handler: Flask's context, Django's cache clients, and the application's hook."""
 
 from __future__ import annotations
 
+import asyncio
 import sys
 import threading
 import weakref
 from collections.abc import Iterator
-from contextlib import AbstractAsyncContextManager, AbstractContextManager, contextmanager, nullcontext
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, contextmanager, nullcontext, suppress
 from typing import Any
 
 NO_SCOPE = nullcontext()
@@ -61,6 +62,47 @@ class FlaskScope:
                 for name, value in self._entries.items():
                     if name in own and own[name] is value:
                         del own[name]
+
+
+class CacheScope:
+    """Lends each running job its own clients for Django's caches, and keeps them for later jobs.
+
+    Django has them in a context variable. With the copy of the caller's context, jobs would either share a client and
+    get each other's answers, or each open a new connection, depending on the version of asgiref.
+    """
+
+    def __init__(self) -> None:
+        self._idle: list[tuple[object, dict[str, Any]]] = []
+        """Each set of clients has the settings that it was made from. A test can replace those."""
+
+    def surround_job(self) -> AbstractContextManager[None]:
+        caches = getattr(sys.modules.get("django.core.cache"), "caches", None)
+        return self._lend_clients(caches) if caches and sys.modules["django.conf"].settings.configured else NO_SCOPE
+
+    def close(self) -> None:
+        while self._idle:
+            for client in self._idle.pop()[1].values():
+                with suppress(Exception):
+                    client.close()
+
+    @contextmanager
+    def _lend_clients(self, caches: Any) -> Iterator[None]:
+        settings, clients = caches.settings, {}
+        with suppress(IndexError):
+            former_settings, former = self._idle.pop()
+            clients = former if former_settings is settings else {}
+        for alias in settings:
+            with suppress(Exception):  # Only a job that uses this cache must get the error.
+                if alias not in clients:
+                    clients[alias] = caches.create_connection(alias)
+                caches[alias] = clients[alias]
+        try:
+            yield
+        except asyncio.CancelledError:
+            clients = {}  # A thread of the job may still be using them.
+            raise
+        finally:
+            self._idle.append((settings, clients))
 
 
 class Hook:

@@ -27,7 +27,7 @@ from ._forks import keep_from_forks
 from ._message import Message
 from ._models import Delivery, Document
 from ._owner import Owner
-from ._scopes import FlaskScope, Hook, MisuseError
+from ._scopes import CacheScope, FlaskScope, Hook, MisuseError
 from ._signals import stopping_at_signals, warn_of_foreign_handler
 from ._tracing import Tracer
 from ._transport import Transport
@@ -108,6 +108,7 @@ class Worker:
         self._plan = plan
         self._context = contextvars.copy_context()
         self.flask = FlaskScope(plan.concurrency)
+        self.caches = CacheScope()
         self._judge = _jobs.Judge()
         self._jobs: queue.SimpleQueue[tuple[_Stream, Message] | None] = queue.SimpleQueue()
         # None only wakes the supervisor.
@@ -319,6 +320,7 @@ class Worker:
             with (
                 self._tracer.trace_handler(self._plan.mailbox, message),
                 self.flask.surround_job(),
+                self.caches.surround_job(),
                 Hook(around(message)) if around else nullcontext(),
                 self._judge.fork_exit,
             ):

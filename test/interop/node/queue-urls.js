@@ -15,7 +15,10 @@ const formerUrl = `http://127.0.0.1:${former.address().port}/123456789012/invoic
 
 const send = (client, QueueUrl) => client.sendMessage({ QueueUrl, MessageBody: 'order 17' })
 const unchanged = new SQS({ maxAttempts: 1 })
+const warnings = []
+console.warn = (warning) => warnings.push(warning)
 await send(unchanged, 'invoices')
+assert.equal(warnings.length, 1, 'the SDK now takes a bare name, so the guide is out of date')
 await send(unchanged, (await unchanged.getQueueUrl({ QueueName: 'invoices' })).QueueUrl)
 await send(new SQS({ endpoint: process.env.AWS_ENDPOINT_URL_SQS }), formerUrl)
 assert.equal(strayed, 0)

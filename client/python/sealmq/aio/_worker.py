@@ -23,7 +23,7 @@ from .._errors import SealMQError
 from .._forks import keep_from_forks
 from .._models import Delivery, Document
 from .._owner import Owner
-from .._scopes import FlaskScope, Hook
+from .._scopes import CacheScope, FlaskScope, Hook
 from .._signals import stopping_at_signals, warn_of_foreign_handler
 from .._tracing import Tracer
 from ._message import Message
@@ -129,6 +129,7 @@ class Worker:
         self._tracer = tracer
         self._plan = plan
         self.flask = FlaskScope(plan.concurrency)
+        self.caches = CacheScope()
         self._judge = _jobs.Judge()
         self._places = asyncio.Semaphore(plan.concurrency)  # The jobs of a broken stream may still have some.
         self._tasks: set[asyncio.Task[None]] = set()
@@ -327,7 +328,11 @@ class Worker:
             self._owner.begin_job(message, self, self._plan.own_times, task.get_coro())
         _jobs.set_deadlines(message, self._plan)
         try:
-            with self._tracer.trace_handler(self._plan.mailbox, message), self.flask.surround_job():
+            with (
+                self._tracer.trace_handler(self._plan.mailbox, message),
+                self.flask.surround_job(),
+                self.caches.surround_job(),
+            ):
                 if self._plan.around:
                     async with Hook(self._plan.around(message)):
                         await self._await_handler(message)

@@ -5,9 +5,9 @@
     def handle(message):
         postgres.handle_once(pool, message, lambda db: postgres.send(db, "invoices.>", message.body))
 
-The calls use the tables of `sealmq outbox init`, and work with psycopg 3 and SQLAlchemy 2. They import a driver only
-when they get one of its objects. For asyncio, use `sealmq.aio.postgres`. docs/guides/outbox.md has the promise and its
-conditions.
+The calls use the tables of `sealmq outbox init`, and work with psycopg 3, SQLAlchemy 2 and Django. They import a driver
+only when they get one of its objects. For asyncio, use `sealmq.aio.postgres`. docs/guides/outbox.md has the promise and
+its conditions.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ def send(db: object, destination: str, body: Body, **options: Unpack[OutboxOptio
     A session's pending changes are written first. The current trace continues. Roll back after any error.
 
     Args:
-        db: A Connection of psycopg, or a Session, scoped_session or Connection of SQLAlchemy.
+        db: A connection of psycopg or Django, or a Session, scoped_session or Connection of SQLAlchemy.
 
     Raises:
         InvalidRequestError: The message is invalid, or `db` is in no transaction.
@@ -61,8 +61,8 @@ def handle_once(
     a transaction that has been idle for that limit and the grace period, as when its worker has lost its machine.
 
     Args:
-        db: A pool or Connection of psycopg, or an Engine, sessionmaker, scoped_session, Session or Connection of
-            SQLAlchemy. A connection or a session must be in no transaction.
+        db: A connection of Django, a pool or Connection of psycopg, or an Engine, sessionmaker, scoped_session, Session
+            or Connection of SQLAlchemy. A connection or a session must be in no transaction.
         handler: Takes the connection or the session, and cannot commit it. It sends onward with `send`, and never with
             a client: a restore of the cluster can undo such a send, and the inbox would then skip the message.
 

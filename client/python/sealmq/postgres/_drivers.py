@@ -1,4 +1,4 @@
-"""What the two calls need of a driver. Each driver has a module here, and one in `sealmq.aio.postgres`."""
+"""What the two calls need of a driver. Each driver has a module here, and most have one in `sealmq.aio.postgres`."""
 
 from __future__ import annotations
 
@@ -44,7 +44,12 @@ class AsyncDriver(Protocol):
     def begin_transaction(self, db: Any) -> AbstractAsyncContextManager[AsyncTransaction]: ...
 
 
-_MODULE_BY_LIBRARY = {"psycopg": "_psycopg", "psycopg_pool": "_psycopg", "sqlalchemy": "_sqlalchemy"}
+_MODULE_BY_LIBRARY = {
+    "django": "_django",
+    "psycopg": "_psycopg",
+    "psycopg_pool": "_psycopg",
+    "sqlalchemy": "_sqlalchemy",
+}
 
 
 def find_driver(db: object, package: str) -> Any:
@@ -79,7 +84,7 @@ def reserving(db: object) -> Iterator[None]:
 
 def make_type_error(db: object) -> TypeError:
     name = f"{type(db).__module__}.{type(db).__name__}"
-    return TypeError(f"the database must be a connection, a pool or a session of psycopg 3 or SQLAlchemy, not {name}")
+    return TypeError(f"the database must be an object of psycopg 3, SQLAlchemy or Django, not {name}")
 
 
 def make_outside_error() -> SealMQError:

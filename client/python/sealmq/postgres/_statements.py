@@ -6,6 +6,9 @@ from dataclasses import dataclass, field
 
 from .._errors import SealMQError, make_argument_error, make_config_error
 
+DEFAULT_SCHEMA = "sealmq"
+"""It has no quotes, unlike a schema that the caller has named."""
+
 
 @dataclass(frozen=True)
 class Statement:
@@ -26,14 +29,16 @@ class Statement:
 
 def quote_schema(name: object) -> str:
     if name is None:
-        return "sealmq"
+        return DEFAULT_SCHEMA
     if not isinstance(name, str) or not name or "\0" in name:
         raise make_argument_error("the option schema must be a name")
     return '"' + name.replace('"', '""') + '"'
 
 
 def find_driver_error(error: BaseException) -> BaseException:
-    """Return the error that SQLAlchemy has wrapped, or else the error itself."""
+    """Return the error that SQLAlchemy or Django has wrapped, or else the error itself."""
+    if type(error).__module__ == "django.db.utils":
+        return error.__cause__ or error
     return getattr(error, "orig", None) or error
 
 

@@ -1,0 +1,109 @@
+"""Reads and checks the setting SEALMQ, and the entries of TASKS that name this backend."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass
+from datetime import timedelta
+from typing import Any
+
+from django.conf import settings
+from django.core.exceptions import ImproperlyConfigured
+
+BACKEND = "sealmq.django.tasks.Backend"
+
+_MAILBOX = re.compile(r"([a-z0-9][a-z0-9_-]*\.)*[a-z0-9][a-z0-9_-]*")
+_MAX_MAILBOX_LENGTH = 255
+_MIN_TTL, _DEFAULT_TTL = timedelta(minutes=1), timedelta(days=14)
+
+_TYPE_BY_SETTING: dict[str, tuple[type, ...]] = {
+    "AROUND": (str,),
+    "CREDENTIALS": (str, os.PathLike),
+    "DATABASE": (str,),
+    "HANDLERS": (dict,),
+    "RELAY_DATABASE": (dict,),
+    "SCHEMA": (str,),
+    "TRACING": (bool,),
+}
+_TYPE_BY_OPTION: dict[str, tuple[type, ...]] = {"PREFIX": (str,), "SENDERS": (list, tuple, set), "TTL": (timedelta,)}
+
+
+@dataclass(frozen=True, repr=False)
+class Settings:
+    around: str | None
+    credentials: str | os.PathLike[str] | None
+    database: str
+    handlers: Mapping[str, str]
+    relay_database: Mapping[str, Any]
+    schema: str
+    tracing: bool
+
+
+@dataclass(frozen=True)
+class Queues:
+    """The queues of one backend."""
+
+    backend: str
+    mailbox_by_name: Mapping[str, str]
+    senders: frozenset[str]
+    ttl: timedelta
+
+
+def read_settings() -> Settings:
+    given = _check_types("SEALMQ", getattr(settings, "SEALMQ", {}), _TYPE_BY_SETTING)
+    database = given.get("DATABASE", "default")
+    if database not in settings.DATABASES:
+        raise ImproperlyConfigured(f"SealMQ is to use the database {database!r}, which DATABASES does not have")
+    return Settings(
+        around=given.get("AROUND"),
+        credentials=given.get("CREDENTIALS"),
+        database=database,
+        handlers=given.get("HANDLERS", {}),
+        relay_database=given.get("RELAY_DATABASE", {}),
+        schema=given.get("SCHEMA", "sealmq"),
+        tracing=given.get("TRACING", False),
+    )
+
+
+def list_backends() -> list[str]:
+    """Return the aliases of the task backends that are SealMQ's."""
+    return [alias for alias, entry in getattr(settings, "TASKS", {}).items() if entry.get("BACKEND") == BACKEND]
+
+
+def read_queues(backend: str) -> Queues:
+    entry, place = settings.TASKS[backend], f"TASKS[{backend!r}]"
+    options = _check_types(f"{place}['OPTIONS']", entry.get("OPTIONS", {}), _TYPE_BY_OPTION)
+    if "PREFIX" not in options:
+        raise ImproperlyConfigured(f"{place}['OPTIONS'] needs PREFIX, the start of its mailboxes' names, like 'shop.'")
+    names = entry.get("QUEUES", ["default"])
+    if not names or isinstance(names, str):
+        raise ImproperlyConfigured(f"{place}['QUEUES'] must list the queues, because the worker creates each")
+    ttl = options.get("TTL", _DEFAULT_TTL)
+    if ttl < _MIN_TTL:
+        raise ImproperlyConfigured(f"{place}['OPTIONS']['TTL'] must be at least a minute")
+    mailboxes = {name: f"{options['PREFIX']}{name}" for name in names}
+    for name, mailbox in mailboxes.items():
+        check_mailbox(mailbox, f"the queue {name!r} of {place}")
+    return Queues(backend, mailboxes, frozenset(options.get("SENDERS", ())), ttl)
+
+
+def check_mailbox(name: object, owner: str) -> None:
+    if not (isinstance(name, str) and _MAILBOX.fullmatch(name) and len(name) <= _MAX_MAILBOX_LENGTH):
+        raise ImproperlyConfigured(
+            f"{owner} would be the mailbox {name!r}. A mailbox's name has at most {_MAX_MAILBOX_LENGTH} characters, "
+            "in words of a-z, 0-9, _ and - with dots between them. Each word begins with a letter or a digit"
+        )
+
+
+def _check_types(place: str, given: object, types: Mapping[str, tuple[type, ...]]) -> dict[str, Any]:
+    """Return the entries that are not None. An error never has a value, which might be a password."""
+    if not isinstance(given, Mapping):
+        raise ImproperlyConfigured(f"{place} must be a dict")
+    for name, value in given.items():
+        if name not in types:
+            raise ImproperlyConfigured(f"{place} has the unknown key {name!r}. The keys are {', '.join(types)}")
+        if value is not None and not isinstance(value, types[name]):
+            raise ImproperlyConfigured(f"{place}[{name!r}] must be a {types[name][0].__name__}")
+    return {name: value for name, value in given.items() if value is not None}

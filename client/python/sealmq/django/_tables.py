@@ -1,0 +1,48 @@
+"""Creates and empties the tables. Their SQL is that of `sealmq outbox init --print`."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from django.db import transaction
+
+from ..postgres._statements import quote_schema
+from ._program import read_output
+from ._settings import read_settings
+
+_LACKS_GRANTS = """SELECT NOT has_schema_privilege(oid, to_regnamespace(%(schema)s), 'USAGE')
+    OR NOT has_table_privilege(oid, %(schema)s || '.outbox_state', 'UPDATE')
+FROM pg_roles WHERE rolname = %(role)s"""
+
+
+def ensure_tables(connection: Any) -> None:
+    """Create the tables and the relay's grants unless they exist, if this is the configured database."""
+    chosen = read_settings()
+    if connection.alias != chosen.database or connection.vendor != "postgresql":
+        return
+    schema, role = quote_schema(chosen.schema), chosen.relay_database.get("USER")
+    printing = ("outbox", "init", "--print", f"--schema={chosen.schema}")
+    with transaction.atomic(connection.alias), connection.cursor() as cursor:
+        # `outbox init` takes the same lock.
+        cursor.execute("SELECT pg_advisory_xact_lock(hashtext(%s))", [f"sealmq outbox {schema}"])
+        cursor.execute("SELECT to_regnamespace(%s)::text, to_regclass(%s)::text", [schema, f"{schema}.outbox_state"])
+        has_schema, has_tables = cursor.fetchone()
+        if not has_tables:
+            sql = read_output(*printing)
+            # Even IF NOT EXISTS takes the right to create schemas.
+            cursor.execute(sql[sql.index("CREATE TABLE") :] if has_schema else sql)
+        # A developer's server may lack the role.
+        cursor.execute(_LACKS_GRANTS, {"schema": schema, "role": role})
+        if cursor.fetchone() == (True,):
+            sql = read_output(*printing, f"--relay-role={role}")
+            cursor.execute(sql[sql.index("\nGRANT ") :])
+
+
+def empty_tables(connection: Any) -> None:
+    """Delete the messages and the inbox's keys, if this is the configured database."""
+    chosen = read_settings()
+    if connection.alias == chosen.database and connection.vendor == "postgresql":
+        schema = quote_schema(chosen.schema)
+        tables = (f"{schema}.{name}" for name in ("outbox", "outbox_sent", "outbox_attempts", "inbox"))
+        with connection.cursor() as cursor:
+            cursor.execute(f"TRUNCATE {', '.join(tables)}")

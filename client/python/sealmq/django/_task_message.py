@@ -1,0 +1,85 @@
+"""The message of a task, and the search for the task that it names."""
+
+from __future__ import annotations
+
+import importlib
+import json
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Any
+
+from django.apps import apps
+from django.tasks import Task, TaskResult
+
+from .._errors import NeverAgain
+from .._models import Contents
+from .._options import Priority
+
+_URGENT_FROM = 50
+
+
+@dataclass(frozen=True, repr=False)
+class TaskCall:
+    """What a message asks for."""
+
+    id: str
+    task: str
+    args: list[Any]
+    kwargs: dict[str, Any]
+    priority: int
+    enqueued_at: datetime
+    run_after: datetime | None
+
+
+def encode_call(result: TaskResult) -> str:
+    task = result.task
+    return json.dumps(
+        {
+            "id": result.id,
+            "task": task.module_path,
+            "args": result.args,
+            "kwargs": result.kwargs,
+            "priority": int(task.priority),
+            "enqueued_at": result.enqueued_at.isoformat(),
+            "run_after": task.run_after and task.run_after.isoformat(),
+        },
+        separators=(",", ":"),
+    )
+
+
+def decode_call(message: Contents) -> TaskCall:
+    """Read a message, or raise NeverAgain. Unknown fields are ignored, so that a later version can add some."""
+    try:
+        fields = message.json()
+        types = {"id": str, "task": str, "args": list, "kwargs": dict, "priority": int}
+        if all(isinstance(fields[name], kind) for name, kind in types.items()):
+            run_after = fields["run_after"]
+            return TaskCall(
+                **{name: fields[name] for name in types},
+                enqueued_at=datetime.fromisoformat(fields["enqueued_at"]),
+                run_after=None if run_after is None else datetime.fromisoformat(run_after),
+            )
+    except (KeyError, RecursionError, TypeError, ValueError):
+        pass  # Their texts can quote the body.
+    raise NeverAgain("the message is not that of a Django task")
+
+
+def choose_priority(task: Task) -> Priority | None:
+    if task.priority >= _URGENT_FROM:
+        return "urgent"
+    if task.priority > 0:
+        return "high"
+    return "low" if task.priority < 0 else None
+
+
+def find_task(path: str) -> Task:
+    """Return the task of a function's dotted path. It imports only a module of an installed application."""
+    module = path.rpartition(".")[0]
+    is_plain = all(part.isidentifier() and part != "__main__" for part in path.split("."))
+    if not is_plain or apps.get_containing_app_config(module) is None:
+        raise LookupError(f"the task {path!r} is not in an installed application")
+    for value in list(vars(importlib.import_module(module)).values()):
+        # isinstance would evaluate a lazy object.
+        if issubclass(type(value), Task) and value.module_path == path:
+            return value
+    raise LookupError(f"the task {path!r} is not at the top level of its module")

@@ -1,0 +1,105 @@
+"""Runs the tasks of one queue."""
+
+from __future__ import annotations
+
+import uuid
+from dataclasses import replace
+from traceback import format_exception
+from typing import Any
+
+from django.db import connections
+from django.tasks import TaskContext, TaskResult, TaskResultStatus
+from django.tasks.base import TaskError
+from django.tasks.exceptions import InvalidTask
+from django.tasks.signals import task_finished, task_started
+from django.utils import timezone
+
+from .. import postgres
+from .._errors import NeverAgain, NotNow
+from .._message import Message
+from ..postgres._inbox import refuse_unrun_work
+from . import _inbox
+from ._settings import Queues, read_settings
+from ._task_message import decode_call, find_task
+from .tasks import Backend
+
+
+class TaskRunner:
+    def __init__(self, queues: Queues, name: str, service: str) -> None:
+        self._backend = queues.backend
+        self._name = name
+        self._senders = queues.senders | {service}
+        self._worker_id = uuid.uuid4().hex
+
+    def handle_message(self, message: Message) -> None:
+        if message.sender not in self._senders:
+            raise NeverAgain(f"{message.sender} is not among the backend's SENDERS")
+        run = _Run(self._prepare_result(message))
+        try:
+            if getattr(run.result.task.func, "sealmq_once", False):
+                postgres.handle_once(connections[read_settings().database], message, lambda _: run.call_task())
+            elif not _inbox.is_recorded(message.inbox_key):
+                run.call_task()
+                _inbox.record_key(message.inbox_key)
+        except BaseException as error:
+            run.report_end(error)
+            raise
+        run.report_end(None)
+
+    def _prepare_result(self, message: Message) -> TaskResult:
+        call = decode_call(message)
+        task = find_task(call.task)
+        changes = {"backend": self._backend, "queue_name": self._name}
+        try:
+            task = replace(task, **changes, priority=call.priority, run_after=call.run_after)
+        except InvalidTask as error:
+            raise NeverAgain(str(error)) from None
+        now = timezone.now()
+        return TaskResult(
+            task=task,
+            id=call.id,
+            status=TaskResultStatus.RUNNING,
+            enqueued_at=call.enqueued_at,
+            started_at=now,
+            last_attempted_at=now,
+            finished_at=None,
+            args=call.args,
+            kwargs=call.kwargs,
+            backend=self._backend,
+            errors=[],
+            worker_ids=[""] * (message.attempt - 1) + [self._worker_id],  # Django counts these as the attempts.
+        )
+
+
+class _Run:
+    """One attempt, with Django's signals. An error of their receivers is logged, and does not repeat the task."""
+
+    def __init__(self, result: TaskResult) -> None:
+        self.result = result
+        self._has_started = False
+
+    def call_task(self) -> None:
+        result, task = self.result, self.result.task
+        self._has_started = True
+        task_started.send_robust(Backend, task_result=result)
+        context = [TaskContext(task_result=result)] if task.takes_context else []
+        returned = task.call(*context, *result.args, **result.kwargs)
+        refuse_unrun_work(returned)
+        self._set_fields(_return_value=returned)
+
+    def report_end(self, error: BaseException | None) -> None:
+        if not self._has_started:  # It was a duplicate, or the inbox has failed.
+            return
+        if error is None:
+            self._set_fields(status=TaskResultStatus.SUCCESSFUL, finished_at=timezone.now())
+        elif isinstance(error, NotNow):
+            self._set_fields(status=TaskResultStatus.READY)
+        else:
+            path = f"{type(error).__module__}.{type(error).__qualname__}"
+            self.result.errors.append(TaskError(exception_class_path=path, traceback="".join(format_exception(error))))
+            self._set_fields(status=TaskResultStatus.FAILED, finished_at=timezone.now())
+        task_finished.send_robust(Backend, task_result=self.result)
+
+    def _set_fields(self, **fields: Any) -> None:
+        for name, value in fields.items():
+            object.__setattr__(self.result, name, value)  # Django's own backends change the frozen result so.

@@ -1,0 +1,96 @@
+"""The worker of a Django project: its mailboxes, its handlers, and what surrounds each job."""
+
+from __future__ import annotations
+
+import json
+import logging
+import re
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, nullcontext
+from dataclasses import dataclass
+from datetime import timedelta
+
+from django.db import close_old_connections, reset_queries
+
+from .._client import Client
+from .._errors import NotFoundError, PermissionDeniedError, SealMQError
+from .._message import Message
+from .._scopes import Hook
+from ._checks import import_function
+from ._program import build_environment, read_output
+from ._settings import list_backends, read_queues, read_settings
+
+_log = logging.getLogger("sealmq")
+
+_RETRY_SECONDS = 2
+_SECONDS_BY_UNIT = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86400}
+
+
+@dataclass(frozen=True)
+class Source:
+    """A mailbox of the worker."""
+
+    mailbox: str
+    handler: Callable[[Message], object]
+    queue: str | None = None
+    ttl: timedelta | None = None
+
+
+def list_sources() -> list[Source]:
+    handlers = read_settings().handlers
+    sources = [Source(mailbox, import_function("HANDLERS", path)) for mailbox, path in handlers.items()]
+    if backends := list_backends():
+        from ._task_runner import TaskRunner  # It needs Django 6.0.
+
+        # The name comes from the credentials, because a node could claim another owner for a mailbox.
+        service = json.loads(read_output("--output=json", "id", "show", environment=build_environment()))["name"]
+        for queues in map(read_queues, backends):
+            for name, mailbox in queues.mailbox_by_name.items():
+                sources.append(Source(mailbox, TaskRunner(queues, name, service).handle_message, name, queues.ttl))
+    return sources
+
+
+def prepare_mailbox(mq: Client, source: Source) -> None:
+    """Create a mailbox that is missing, and wait out an outage. An existing one keeps the operator's settings."""
+    while True:
+        try:
+            return _try_mailbox(mq, source)
+        except SealMQError as error:
+            if not error.retryable:
+                raise
+            _log.warning("the worker waits for the cluster: %s", error)
+            time.sleep(_RETRY_SECONDS)
+
+
+def _try_mailbox(mq: Client, source: Source) -> None:
+    try:
+        ttl = mq.show_mailbox(source.mailbox).settings["ttl"]
+    except (NotFoundError, PermissionDeniedError):  # A service may inspect only the mailboxes that it has.
+        mq.ensure_mailbox(source.mailbox, retry_order="turns", ttl=source.ttl)
+        return
+    parts = re.findall(r"([\d.]+)(ms|[smhd])", ttl)
+    seconds = sum(float(count) * _SECONDS_BY_UNIT[unit] for count, unit in parts)
+    if source.ttl and 0 < seconds < source.ttl.total_seconds():
+        _log.warning(
+            "%s has a ttl of %s, which is less than the backend's option TTL, so a task can expire before its "
+            "run_after. Change the option, or run: sealmq mailbox set %s ttl=%ds",
+            *(source.mailbox, ttl, source.mailbox, source.ttl.total_seconds()),
+        )
+
+
+@contextmanager
+def surround_job(message: Message) -> Iterator[None]:
+    """Do for a job what Django does for a request, inside the project's own hook."""
+    around = read_settings().around
+    with Hook(import_function("AROUND", around)(message)) if around else nullcontext():
+        _refresh_connections()
+        try:
+            yield
+        finally:
+            _refresh_connections()
+
+
+def _refresh_connections() -> None:
+    reset_queries()
+    close_old_connections()

@@ -1,0 +1,58 @@
+"""The command that runs a worker."""
+
+from __future__ import annotations
+
+import logging
+from argparse import ArgumentParser
+from typing import Any
+
+from django.conf import settings
+from django.core.management.base import BaseCommand, CommandError
+from django.db import connections
+
+import sealmq
+from sealmq.django._settings import read_settings
+from sealmq.django._worker import list_sources, prepare_mailbox, surround_job
+
+
+class Command(BaseCommand):
+    help = "Runs tasks and handlers until SIGTERM. A job that reaches its time limit ends the process, so supervise it."
+
+    def add_arguments(self, parser: ArgumentParser) -> None:
+        parser.add_argument("names", nargs="*", metavar="QUEUE", help="a queue or a mailbox; the default is all")
+        parser.add_argument("--concurrency", type=int, default=4, help="jobs at a time for each queue (default 4)")
+        parser.add_argument("--time-limit", type=float, default=600, help="seconds for a job, or 0 (default 600)")
+        parser.add_argument("--grace", type=float, default=20, help="seconds for jobs after a stop (default 20)")
+
+    def handle(self, *args: Any, **options: Any) -> None:
+        log = logging.getLogger("sealmq")
+        if settings.DEBUG and not log.hasHandlers():  # Otherwise the log leaves out the texts of exceptions.
+            log.addHandler(logging.StreamHandler())
+        try:
+            self._run_worker(options)
+        except sealmq.SealMQError as error:
+            raise CommandError(error) from error
+        except KeyboardInterrupt:
+            pass
+
+    def _run_worker(self, options: dict[str, Any]) -> None:
+        chosen, sources, names = read_settings(), list_sources(), set(options["names"])
+        if unknown := sorted(names - {name for source in sources for name in (source.queue, source.mailbox)}):
+            raise CommandError(f"the settings have no queue and no handler for {unknown[0]!r}")
+        if not sources:
+            raise CommandError("there is nothing to do: name the backend in TASKS, or add SEALMQ['HANDLERS']")
+        sources = [source for source in sources if not names or names & {source.queue, source.mailbox}]
+        connections.close_all()  # The jobs have their own.
+        with sealmq.connect(chosen.credentials, tracing=chosen.tracing) as mq:
+            for source in sources:
+                prepare_mailbox(mq, source)
+            self.stdout.write(f"working on {', '.join(source.mailbox for source in sources)}")
+            self.stdout.flush()
+            mq.work_all(
+                {source.mailbox: source.handler for source in sources},
+                own_process=True,
+                around=surround_job,
+                concurrency=options["concurrency"],
+                time_limit=options["time_limit"],
+                grace=options["grace"],
+            )

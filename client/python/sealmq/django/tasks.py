@@ -1,0 +1,97 @@
+"""The backend for django.tasks, which needs Django 6.0. A queue is a mailbox, and a task goes through the outbox."""
+
+from __future__ import annotations
+
+import time
+import uuid
+from collections.abc import Callable
+from typing import Any, TypeVar
+
+from django.apps import apps
+from django.core import checks
+from django.db import connections, transaction
+from django.tasks import Task, TaskResult, TaskResultStatus
+from django.tasks.backends.base import BaseTaskBackend
+from django.tasks.exceptions import InvalidTask
+from django.tasks.signals import task_enqueued
+from django.utils import timezone
+
+from .. import postgres
+from ._settings import Queues, read_queues, read_settings
+from ._task_message import choose_priority, encode_call, find_task
+
+__all__ = ["Backend", "once"]
+
+_Function = TypeVar("_Function", bound=Callable[..., Any])
+
+_MAX_DELAY_SHARE = 0.75
+"""The TTL counts from the send, so the rest of it is the time in which the task can run."""
+
+
+def once(function: _Function) -> _Function:
+    """Run a task in the transaction that records it in the inbox. Put this below `@task`.
+
+    Its changes to the database, and the tasks that it enqueues, then take effect exactly once.
+    """
+    if isinstance(function, Task):
+        raise TypeError("@once must be below @task")
+    function.sealmq_once = True  # type: ignore[attr-defined]  # functools.wraps copies it.
+    return function
+
+
+class Backend(BaseTaskBackend):
+    supports_async_task = True
+    supports_defer = True
+    supports_get_result = False
+    supports_priority = True
+
+    def enqueue(self, task: Task, args: Any, kwargs: Any) -> TaskResult:
+        """Add a task to the outbox, in the current transaction. Outside one, it commits at once."""
+        self.validate_task(task)
+        try:
+            find_task(task.module_path)
+        except LookupError as error:
+            raise InvalidTask(f"No worker would run it, because {error}.") from None
+        chosen, queues = read_settings(), read_queues(self.alias)
+        delay = _find_delay(task, queues)
+        result = TaskResult(
+            task=task,
+            id=uuid.uuid4().hex,
+            status=TaskResultStatus.READY,
+            enqueued_at=timezone.now(),
+            started_at=None,
+            last_attempted_at=None,
+            finished_at=None,
+            args=args,
+            kwargs=kwargs,
+            backend=self.alias,
+            errors=[],
+            worker_ids=[],
+        )
+        body = encode_call(result)
+        with transaction.atomic(chosen.database, savepoint=False):
+            postgres.send(
+                connections[chosen.database],
+                queues.mailbox_by_name[task.queue_name],
+                body,
+                content_type="application/json",
+                delay=delay,
+                priority=choose_priority(task),
+            )
+        task_enqueued.send(type(self), task_result=result)
+        return result
+
+    def check(self, **kwargs: Any) -> list[Any]:
+        if apps.is_installed("sealmq.django"):  # The application checks the rest.
+            return []
+        return [checks.Error("SealMQ's task backend needs 'sealmq.django' in INSTALLED_APPS", id="sealmq.E005")]
+
+
+def _find_delay(task: Task, queues: Queues) -> float | None:
+    seconds: float = task.run_after.timestamp() - time.time() if task.run_after else 0
+    if seconds > queues.ttl.total_seconds() * _MAX_DELAY_SHARE:
+        raise InvalidTask(
+            f"run_after is more than {queues.ttl * _MAX_DELAY_SHARE} ahead, which is three quarters of the mailbox's "
+            "TTL. Raise both the mailbox's ttl and the backend's option TTL."
+        )
+    return seconds if seconds > 0 else None

@@ -1,0 +1,91 @@
+"""Tests the checks, the migration and the relay's command."""
+
+import re
+import secrets
+import subprocess
+import sys
+
+import pytest
+from helpers import eventually
+
+from conftest import HAS_TASKS, SERVER, TASKS
+
+# Each of these must fail the check, which has no credentials and no database.
+MISTAKES = {
+    "DATABASES['default']['ENGINE'] = 'django.db.backends.sqlite3'": "needs PostgreSQL",
+    "SEALMQ = {'DATABASE': 'other'}": "DATABASES does not have",
+    "SEALMQ = {'SCHEME': 'shop'}": "unknown key 'SCHEME'",
+    "SEALMQ = {'HANDLERS': {'shop.orders': 'shop.absent'}}": "cannot be imported",
+}
+if HAS_TASKS:
+    MISTAKES |= {
+        "del TASKS['default']['OPTIONS']": "needs PREFIX",
+        "TASKS['default']['QUEUES'] = ['default', 'Mails']": "the queue 'Mails'",
+        "TASKS['second'] = TASKS['default']": "more than one",
+        "INSTALLED_APPS.pop()": "INSTALLED_APPS",
+    }
+else:
+    MISTAKES[TASKS] = "needs Django 6.0"
+
+
+def test_only_the_application_imports_django():
+    source = "import sys, sealmq.aio.postgres, sealmq.testing; sys.exit('django' in sys.modules)"
+    subprocess.run([sys.executable, "-c", source], check=True)
+
+
+def test_the_check_names_each_mistake(project):
+    project.install("DATABASES['default']['PORT'] = 'none'")
+    if HAS_TASKS:  # Django checks the backends only in a project whose start imports a task.
+        project.add("shop/models.py", "import django.tasks")
+    project.manage("check")
+    settings = project.directory / "mysite/settings.py"
+    right = settings.read_text()
+    for mistake, cause in MISTAKES.items():
+        settings.write_text(right + mistake)
+        assert re.search(rf"\(sealmq.E00\d\) .*{cause}", project.refuse("check")), mistake
+
+
+@pytest.mark.parametrize("runner", ["python manage.py test", "python -m pytest --ds mysite.settings --nomigrations"])
+def test_tests_get_empty_tables_and_both_calls(project, runner):
+    project.install("SEALMQ['SCHEMA'] = 'Our %schema'")
+    target = "shop/test_calls.py" if "pytest" in runner else "shop.test_calls"
+    assert re.search("Ran 16 tests|16 passed", project.run(f"{runner} {target}"))
+
+
+def test_the_migration_adopts_tables_and_drops_nothing(project):
+    other = f"{project.name}_other"
+    project.database.execute(f"CREATE DATABASE {other}")
+    project.install(f"DATABASES['other'] = DATABASES['default'] | {{'NAME': {other!r}}}")
+    project.run(f"sealmq outbox init --database '{project.url}'")
+    project.database.execute("INSERT INTO sealmq.outbox (destination, body) VALUES ('shop.orders', '')")
+    for arguments in ("migrate", "flush --no-input", "migrate sealmq zero", "makemigrations --check"):
+        project.manage(arguments)
+    assert project.ask("SELECT count(*) FROM sealmq.outbox") == 1
+    project.manage("migrate --database other")
+    other_url = SERVER._replace(path=f"/{other}").geturl()
+    assert "outbox init" in project.attempt(f"sealmq outbox status --database '{other_url}'").stdout
+
+
+def test_the_relay_has_its_own_role_and_the_options_of_the_database(project, mq):
+    role, password = f"relay: {project.name}", f"it's a \\ @{secrets.token_hex(8)}"
+    project.database.execute(f'CREATE ROLE "{role}" LOGIN PASSWORD $${password}$$')
+    project.install("DATABASES['default']['OPTIONS'] = {'keepalives': 1}")
+    project.manage("migrate")
+    project.configure(f"SEALMQ['RELAY_DATABASE'] = {{'USER': {role!r}, 'PASSWORD': {password!r}}}")
+    project.manage("migrate")
+    mq.ensure_mailbox("shop.mails")
+    relay = project.start_relay()
+    project.database.execute("INSERT INTO sealmq.outbox (destination, body) VALUES ('shop.mails', 'hello')")
+    assert eventually(lambda: mq.receive("shop.mails", wait=1))[0].text() == "hello"
+    users = "SELECT array_agg(DISTINCT usename::text) FROM pg_stat_activity WHERE application_name = 'sealmq outbox'"
+    assert project.ask(f"{users} AND datname = current_database()") == [role]
+    arguments = project.run(f"ps -ww -o args= -p {relay.pid}")
+    assert arguments.endswith("sealmq outbox relay --schema=sealmq\n")
+    assert password[-16:] not in project.read_log()
+
+    # The server has no TLS.
+    project.configure("DATABASES['default']['OPTIONS'] = {'sslmode': 'require', 'sslcrl': 'revoked.pem'}")
+    assert "cannot apply the database's option sslcrl" in project.refuse("sealmq_outbox status")
+    project.configure("SEALMQ['RELAY_DATABASE']['OPTIONS'] = {'sslcrl': None}")
+    project.environment["PGSSLMODE"] = "disable"
+    assert "TLS" in project.refuse("sealmq_outbox status")

@@ -1,0 +1,199 @@
+"""Tests the backend for django.tasks with its worker, its relay and a cluster."""
+
+import json
+import time
+
+import pytest
+import sealmq
+from helpers import PATIENCE, eventually, is_empty
+
+from conftest import needs_tasks
+
+pytestmark = needs_tasks
+BOX = "shop.default"
+IMPORTS = """
+from datetime import timedelta
+import pytest
+from django.db import transaction
+from django.tasks import task
+from django.tasks.exceptions import InvalidTask
+from django.utils import timezone
+from shop.tasks import *
+"""
+
+
+@pytest.fixture
+def project(project):
+    project.install("TASKS['default']['QUEUES'] = ['default', 'mails']")
+    project.manage("migrate")
+    return project
+
+
+def await_notes(project, mq, count):
+    eventually(lambda: len(project.list_notes()) >= count and is_empty(mq, BOX))
+    return project.list_notes()
+
+
+def encode_call(task, *args, **changes):
+    times = {"enqueued_at": "2027-01-01T00:00:00+00:00", "run_after": None}
+    return json.dumps({"id": "1", "task": task, "args": args, "kwargs": {}, "priority": 0} | times | changes)
+
+
+def test_enqueue_follows_its_transaction_and_refuses_what_cannot_run(project):
+    project.add("outside.py", "from django.tasks import task\n@task\ndef stray(): pass")
+    project.execute(f"""{IMPORTS}
+import outside
+with pytest.raises(ZeroDivisionError), transaction.atomic():
+    note.enqueue("undone")
+    1 / 0
+with pytest.raises(InvalidTask, match="not in an installed application"):
+    outside.stray.enqueue()
+with pytest.raises(InvalidTask, match="three quarters"):
+    note.using(run_after=timezone.now() + timedelta(days=10, hours=13)).enqueue("late")
+result = note.using(run_after=timezone.now() + timedelta(days=10, hours=11), queue_name="mails").enqueue("later")
+with pytest.raises(NotImplementedError):
+    result.refresh()
+""")
+    rows = project.database.execute("SELECT destination, round(extract(epoch FROM delay) / 3600) FROM sealmq.outbox")
+    assert rows.fetchall() == [("shop.mails", 251)]
+
+
+def test_priorities_delays_and_scopes(project, mq):
+    mq.ensure_mailbox(BOX, ttl="1d")
+    project.execute(f"""{IMPORTS}
+for priority in (-1, 0, 1, 50):
+    note.using(priority=priority, run_after=timezone.now() - timedelta(days=1)).enqueue(text=str(priority))
+""")
+    project.start_relay()
+    eventually(lambda: mq.show_mailbox(BOX).ready == 4)
+    project.start_worker("--concurrency 1")
+    assert await_notes(project, mq, 4) == ["50", "1", "0", "-1"]
+    assert "shop.default has a ttl of 1d" in project.read_log()
+    assert "shop.mails has" not in project.read_log()
+    assert mq.show_mailbox("shop.mails").settings["retry_order"] == "turns"
+
+    project.execute(f"""{IMPORTS}
+switch_language.enqueue()
+switch_language.enqueue()
+lose_connection.enqueue()
+note_async.enqueue("async ü")
+""")
+    expected = ["language en-us", "language en-us", "lost", "async ü", "after async ü"]
+    assert await_notes(project, mq, 9)[4:] == expected
+    assert project.ask("SELECT count(*) FROM sealmq.inbox") == 9
+
+    began = time.time()
+    project.execute(f"{IMPORTS}note.using(run_after=timezone.now() + timedelta(seconds=4)).enqueue('due')")
+    assert await_notes(project, mq, 10)[9:] == ["due"]
+    assert time.time() - began > 4
+
+
+def test_retries_count_attempts_and_send_signals(project, mq):
+    mq.ensure_mailbox(BOX, backoff=0.1)
+    project.start_relay()
+    worker = project.start_worker()
+    enqueued, task_id = project.execute(f"{IMPORTS}print(stumble.enqueue().id)").split()
+    assert await_notes(project, mq, 3) == [f"attempt {n} False {task_id}" for n in (1, 2, 3)]
+    signals = [enqueued] + [worker.read() for _ in range(6)]
+    assert signals == ["READY", "RUNNING", "FAILED builtins.ValueError", "RUNNING", "READY", "RUNNING", "SUCCESSFUL"]
+    assert "the first attempt fails" in project.read_log()
+
+
+def test_only_tasks_of_known_senders_and_applications_run(project, cluster, mq):
+    project.configure("TASKS['default']['OPTIONS']['SENDERS'] = ['partner']")
+    for name in ("outside.py", "shop/__main__.py"):
+        project.add(name, "open('imported', 'w')")
+    mq.ensure_mailbox(BOX, failures=2, backoff=0.1)
+    for sender in ("partner", "stranger"):
+        cluster.connect(sender, sends=[BOX]).send(BOX, encode_call("shop.tasks.note", sender))
+    malformed = ["secret", "[]", "[" * 100_000, b"\xff", encode_call(17), encode_call("shop.tasks.note", priority=101)]
+    unknown = ["outside.task", "os.system", "shop.tasks.beget", "shop.absent.task", "shop.__main__.task"]
+    mq.send_batch(BOX, malformed + [encode_call(name, "secret") for name in unknown])
+    project.start_worker()
+    assert await_notes(project, mq, 1) == ["partner"]
+    dead = sorted(mq.dead_letters(BOX), key=lambda letter: letter.seq)
+    assert [letter.attempts for letter in dead] == [1] * (1 + len(malformed)) + [2] * len(unknown)
+    assert "stranger is not among" in dead[0].last_error
+    assert not (project.directory / "imported").exists()
+    assert "secret" not in project.read_log()
+
+
+def test_what_a_crash_repeats(project, mq):
+    mq.ensure_mailbox(BOX, lease=2, backoff=0.1)
+    (project.directory / "hold").touch()
+    project.execute(f"{IMPORTS}beget_plainly.enqueue('plain'); beget_once.enqueue('once')")
+    project.start_relay()
+    worker = project.start_worker()
+    assert {worker.read(), worker.read()} == {"begun plain", "begun once"}
+    eventually(lambda: project.ask("SELECT count(*) FROM sealmq.inbox") == 1)
+    worker.kill_group()
+    (project.directory / "hold").unlink()
+    project.start_worker()
+    assert sorted(await_notes(project, mq, 6)) == ["child of once", *["child of plain"] * 2, "once", "plain", "plain"]
+
+
+def test_a_restore_repeats_no_task_and_loses_none(project):
+    def operate(tree, arguments):
+        return project.run(f"sealmq --context {tree}/context.toml {arguments}")
+
+    def start_node(tree):
+        node = project.start(f"sealmq server --config {tree}/nodes/n1/config.toml")
+        assert node.read().startswith("ready")
+        return node
+
+    project.run("sealmq init --out first --nodes 1 --enforce-names --port 0")
+    node = start_node("first")
+    operate("first", "service add shop --owns 'shop.>' --out shop.creds")
+    project.environment["SEALMQ_CONTEXT"] = "shop.creds"
+    project.run("umask 077; echo a passphrase for this test only >kit.pass")
+    for arguments in ("key new ann.key", "key new bob.key", "init --to $PWD/backups --recipient ann.key.pub"):
+        operate("first", f"backup {arguments}" + (" --recipient bob.key.pub" if "init" in arguments else ""))
+    with sealmq.connect(project.directory / "shop.creds") as mq:
+        mq.ensure_mailbox(BOX)
+        mq.ensure_mailbox("shop.mails")
+        # The backup has two parents. It lacks their children, two more families, and a task that has not run.
+        project.start_relay()
+        project.execute(f"{IMPORTS}beget_plainly.enqueue('a'); beget_once.enqueue('b')")
+        eventually(lambda: mq.show_mailbox(BOX).ready == 2)
+        number = json.loads(operate("first", "-q -o json backup create"))["number"]
+        operate("first", "backup kit --out first.kit --passphrase-file kit.pass")
+        project.start_worker("default")
+        project.execute(f"""{IMPORTS}beget_plainly.enqueue('c'); beget_once.enqueue('d')
+note.using(queue_name='mails').enqueue('waiting')""")
+        before = await_notes(project, mq, 8)
+        eventually(lambda: mq.show_mailbox("shop.mails").ready == 1)
+
+        node.kill_group()
+        node.wait()
+        flags = "--kit first.kit --passphrase-file kit.pass --key ann.key --out second --yes"
+        project.run(f"env -u SEALMQ_CONTEXT sealmq backup restore {number} {flags}")
+        start_node("second")
+        for arguments in (f"backup open --yes --timeout {PATIENCE}s", "clock confirm", "org adopt --yes"):
+            operate("second", arguments)
+        project.start_worker("mails")
+        eventually(lambda: "waiting" in project.list_notes() and not project.ask("SELECT count(*) FROM sealmq.outbox"))
+        assert await_notes(project, mq, 9) == [*before, "waiting"]
+
+
+def test_a_hook_surrounds_each_job(project, mq):
+    project.add("hooks.py", "import contextlib\n@contextlib.contextmanager\ndef report_job(message):")
+    project.add("hooks.py", "    print('enter'); yield; print('exit')")
+    project.configure("SEALMQ['AROUND'] = 'hooks.report_job'")
+    worker = project.start_worker()
+    mq.send(BOX, encode_call("shop.tasks.beget_once", "job"))
+    assert [worker.read() for _ in range(3)] == ["enter", "begun job", "exit"]
+
+
+def test_prune_deletes_only_old_keys_of_the_queues(project, mq):
+    project.start_worker()
+    mq.send(BOX, encode_call("shop.tasks.note", "old"))
+    await_notes(project, mq, 1)
+    project.database.execute("""
+        INSERT INTO sealmq.inbox SELECT 'shop.mails shop ' || n FROM generate_series(1, 10001) AS n;
+        INSERT INTO sealmq.inbox VALUES ('shop.default.eu shop 1'), ('billing.orders shop 1');
+        UPDATE sealmq.inbox SET handled_at = now() - interval '64 days';
+        INSERT INTO sealmq.inbox VALUES ('shop.default shop 1', now() - interval '62 days')
+    """)
+    assert "must exceed the TTL" in project.refuse("sealmq_prune --days 13")
+    assert project.manage("sealmq_prune") == "deleted 10002 keys\n"
+    assert project.ask("SELECT count(*) FROM sealmq.inbox") == 3
