@@ -34,7 +34,7 @@ func parseAddress(address string) (*pgxpool.Config, error) {
 	config, err := pgxpool.ParseConfig(address)
 	if file := (*fs.PathError)(nil); errors.As(err, &file) && !credentialsPattern.MatchString(file.Path) {
 		return nil, fail.Usage("the database's address names a file that cannot be read: %v", file)
-	} else if err != nil || isMistyped(&config.ConnConfig.Config) {
+	} else if err != nil || isMistyped(address, &config.ConnConfig.Config) {
 		return nil, errInvalidAddress
 	}
 	conn := config.ConnConfig
@@ -58,25 +58,34 @@ func parseAddress(address string) (*pgxpool.Config, error) {
 }
 
 var (
-	// credentialsPattern matches a value into which a URL or the setting of a password has slipped.
-	credentialsPattern = regexp.MustCompile(`(?i)://|:.*@|(pass(word|wd)?|pwd)\s*[=:]`)
+	// addressPattern matches a value into which a URL or the setting of a password has slipped.
+	addressPattern = regexp.MustCompile(`(?i)://|(passw(or)?d|\bpass|\bpwd)\s*[=:]`)
+	// credentialsPattern also matches the rest of a URL whose beginning is mistyped.
+	credentialsPattern = regexp.MustCompile(addressPattern.String() + `|:.*@`)
 	// wordPattern matches the name of a setting or of a host.
 	wordPattern = regexp.MustCompile(`^[\w.-]+$`)
+	// barePattern matches a user or a database whose punctuation is neither quoted nor encoded, and may set off a
+	// password. In a URL, a password with a slash ends up in the path.
+	barePattern = regexp.MustCompile(`^\w+://([^/?:@]*;[^/?]*@|[^/?]*/[^?]*@)|` +
+		`(^|[\s?&])(user\s*=\s*([^'\s&][^\s&]*)?[:;]|dbname\s*=\s*([^'\s&][^\s&]*)?:[^\s&]*@)`)
 )
 
 // isMistyped reports whether a part of an address may have swallowed the password. The server would log such a user,
 // database or setting, and a name server such a host.
-func isMistyped(c *pgconn.Config) bool {
+func isMistyped(address string, c *pgconn.Config) bool {
 	for name, value := range c.RuntimeParams {
-		if !wordPattern.MatchString(name) || credentialsPattern.MatchString(value) {
+		if !wordPattern.MatchString(name) || addressPattern.MatchString(value) {
 			return true
 		}
 	}
 	isSuspect := func(name, variable, punctuation string) bool {
-		return credentialsPattern.MatchString(name) ||
-			strings.ContainsAny(name, punctuation) && name != os.Getenv(variable)
+		return name != os.Getenv(variable) && (addressPattern.MatchString(name) ||
+			strings.ContainsAny(name, punctuation) && barePattern.MatchString(address))
 	}
-	return isSuspect(c.User, "PGUSER", ":;=") || isSuspect(c.Database, "PGDATABASE", ":;=@") ||
+	// An encoder that gets "USER:PASSWORD" as one value leaves the login without any secret.
+	hasSecret := c.Password != "" || c.TLSConfig != nil && len(c.TLSConfig.Certificates) > 0
+	isEncodedAsOne := !hasSecret && strings.Contains(c.User, ":") && strings.Contains(strings.ToUpper(address), "%3A")
+	return isEncodedAsOne || isSuspect(c.User, "PGUSER", ":;") || isSuspect(c.Database, "PGDATABASE", "@") ||
 		slices.ContainsFunc(listHosts(c), func(h *pgconn.FallbackConfig) bool { return !isHost(h.Host) })
 }
 

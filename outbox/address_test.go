@@ -35,7 +35,8 @@ func TestMistypedAddressPutsNoPasswordIntoALog(t *testing.T) {
 		"jdbc:postgresql://relay:hunter2@HOST/shop?a=b", `"postgres://relay:hunter2@HOST/shop?a=b"`,
 		" postgres://relay:hunter2@HOST/shop?a=b", "postgres:/relay:hunter2@HOST/shop?a=b",
 		"postgres:///relay:hunter2@HOST/shop", "postgres://relay:x@hunter2@HOST/shop",
-		"postgres://relay%3Ahunter2@HOST/shop", "postgres://relay;hunter2@HOST/shop",
+		"postgres:///relay:hunter2%40@HOST/shop", "postgres://relay;hunter2@HOST/shop",
+		"postgres://localhost:1/hunter2@HOST/shop", "dbname='postgres://relay:hunter2@HOST/shop'",
 		"postgres://HOST/shop&password=hunter2", "postgres://HOST/shop?user=relay;password=hunter2",
 		"postgres://HOST/shop?work_mem=64?password=hunter2",
 		"postgres://HOST/shop?sslmode=verify-full&sslrootcert=/absent?password=hunter2",
@@ -68,9 +69,37 @@ func TestMistypedAddressPutsNoPasswordIntoALog(t *testing.T) {
 	t.Setenv("PGDATABASE", "odd=name")
 	for _, address := range []string{
 		"postgres://me%40example.com:p%40ss%3A@[::1]:5432/my-db?options=-c%20a.b%3D1", "user=me@example.com", "",
+		"postgres://team%3Arelay@localhost/a%3Bb%3Dc%40d", "postgres://team%3ame%40example.com:pw@localhost/a:b",
+		"user='team:me@example.com' dbname='a;b=c@d'", "user=CN=relay dbname=shop@eu", "dbname=compass:prod",
+		"postgres://localhost/shop?application_name=relay:shop@pod-1", "options='-c app.bypass=on'",
 	} {
-		openDatabase(t, address)
+		if db, err := Open(address, DefaultSchema); err != nil {
+			t.Errorf("%s: %v", address, err)
+		} else {
+			db.Close()
+		}
 	}
+	if _, err := FormatSQL("compass:prod", Roles{Relay: "team:me@example.com"}); err != nil {
+		t.Error(err)
+	}
+
+	// Without any other password, this is a user and a password that were encoded as one.
+	t.Setenv("PGPASSWORD", "")
+	if _, err := Open("postgres://relay%3Ahunter2@"+own.Host+"/shop", DefaultSchema); err == nil {
+		t.Error("an encoded password is accepted as a user")
+	}
+}
+
+// A pipe is such a file too.
+func TestPasswordFileMayBeReadableOnlyOnce(t *testing.T) {
+	t.Parallel()
+	o, file := newTables(t, postgres.Server(t)), filepath.Join(t.TempDir(), "passwords")
+	address := strings.Replace(o.loginAs("once"), ":secret-word", "", 1) + "&passfile=" + file
+	Try(o.Init(t.Context(), Roles{Relay: "once"})).In(t)
+	Check(t, os.WriteFile(file, []byte("*:*:*:*:secret-word"), 0o600))
+	db := openDatabase(t, address)
+	Check(t, os.Remove(file))
+	Try(db.ReadStatus(t.Context())).In(t)
 }
 
 // newCertificate returns a certificate for loopback that signs itself, and its key.

@@ -1,6 +1,7 @@
 package outbox
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync/atomic"
@@ -53,13 +54,14 @@ func Open(address, schema string) (*Database, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Like libpq, each connection reads the files with the password and the certificates again.
+	// Like libpq, each connection reads the files with the password and the certificates again. If one is gone,
+	// or was a pipe, its first content stays in use.
 	config.BeforeConnect = func(_ context.Context, conn *pgx.ConnConfig) error {
-		fresh, err := parseAddress(address)
-		if err == nil {
+		if fresh, err := parseAddress(address); err == nil {
+			fresh.ConnConfig.Password = cmp.Or(fresh.ConnConfig.Password, conn.Password)
 			*conn = *fresh.ConnConfig
 		}
-		return err
+		return nil
 	}
 	pool, err := pgxpool.NewWithConfig(context.Background(), config)
 	if err != nil {

@@ -85,7 +85,7 @@ func quoteName(flag, name string) (string, error) {
 		strings.ContainsFunc(name, unicode.IsControl) {
 		return "", fail.Usage("%s must be a name of 1 to %d bytes, without control characters", flag, maxNameBytes)
 	}
-	if credentialsPattern.MatchString(name) {
+	if addressPattern.MatchString(name) {
 		return "", fail.Usage("%s must be a name, and not the database's address", flag)
 	}
 	return pgx.Identifier{name}.Sanitize(), nil
