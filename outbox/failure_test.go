@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"net/http"
 	"os"
@@ -241,4 +242,26 @@ func TestChangedPasswordTakesEffectOrEndsTheRelay(t *testing.T) {
 	}
 	s.insert("box", "a2")
 	s.expect("box", "a2")
+}
+
+// An application can have the address of the relay, and with it the role and the application_name.
+func TestTakeoverSparesAnApplicationThatCopies(t *testing.T) {
+	t.Parallel()
+	o, ctx := newTables(t, postgres.Server(t)), t.Context()
+	conn := Try(o.pool.Acquire(ctx)).In(t)
+	defer conn.Release()
+	rows, more := io.Pipe()
+	ended := make(chan error)
+	go func() {
+		const statement = `COPY {schema}.outbox (destination, body) FROM STDIN`
+		_, err := conn.Conn().PgConn().CopyFrom(ctx, rows, qualify(statement, o.schema))
+		ended <- err
+	}()
+	Eventually(t, "a long COPY", func() bool {
+		return o.count(`pg_stat_activity WHERE datname = current_database() AND state = 'active'
+			AND state_change < now() - interval '`+abandonedAfter+`'`) > 0
+	})
+	Try(o.endAbandonedSessions(ctx)).In(t)
+	Check(t, more.Close())
+	Check(t, <-ended)
 }

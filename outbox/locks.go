@@ -52,13 +52,14 @@ func (d *Database) explainLock(ctx context.Context) (text string) {
 
 // endAbandonedSessions ends the sessions of relays and commands that have died in the midst of sending a statement, and
 // returns their number. No timeout of the server ends those, because they are not idle. A role may end its own
-// sessions, also through a pooler.
+// sessions, also through a pooler. A COPY waits for its client too, but only applications run one.
 func (d *Database) endAbandonedSessions(ctx context.Context) (ended int64, err error) {
 	err = d.transact(ctx, func(tx transaction) (err error) {
 		ended, err = tx.exec(`SELECT pg_terminate_backend(pid) FROM pg_stat_activity
 			WHERE pid IN (SELECT pid FROM (`+writeLocksSQL+`) AS locks)
 				AND usename = session_user AND application_name IN ($3, current_setting('application_name'))
 				AND state = 'active' AND wait_event IN ('ClientRead', 'ClientWrite')
+				AND query !~* '^[[:space:]]*copy[[:space:]]|(from|to)[[:space:]]+std(in|out)'
 				AND state_change < now() - interval '`+abandonedAfter+`'`, tx.schema, relayTables, applicationName)
 		return err
 	})
