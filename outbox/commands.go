@@ -6,13 +6,17 @@ import (
 	"time"
 )
 
-// runLongWork runs a transaction of an operator, which may take its time and must see all rows.
+// runLongWork runs a transaction of an operator, which may take its time.
 func (d *Database) runLongWork(ctx context.Context, work func(transaction) error) error {
 	return d.transact(ctx, func(tx transaction) error {
-		for _, step := range []func() error{tx.allowLongScans, tx.allowLongWaits, tx.checkRowSecurity} {
-			if err := step(); err != nil {
-				return err
-			}
+		if err := tx.allowLongScans(); err != nil {
+			return err
+		}
+		if err := tx.allowLongWaits(); err != nil {
+			return err
+		}
+		if err := tx.checkRowSecurity(restriction.preventsWork); err != nil {
+			return err
 		}
 		return work(tx)
 	})
@@ -36,9 +40,21 @@ func (d *Database) command(ctx context.Context, change func(transaction, *state)
 		if err := change(tx, &s); err != nil {
 			return err
 		}
-		_, err = tx.exec(`UPDATE {schema}.outbox_state SET term = gen_random_uuid(), history = $1`, s.history)
+		stored, err := tx.exec(`UPDATE {schema}.outbox_state SET term = gen_random_uuid(), history = $1`, s.history)
+		if err == nil && stored == 0 {
+			return tx.explainMissingState()
+		}
 		return err
 	})
+}
+
+// DescribeRowSecurity returns a warning if a command may have missed hidden rows, and otherwise "".
+func (d *Database) DescribeRowSecurity(ctx context.Context) (warning string, err error) {
+	err = d.transact(ctx, func(tx transaction) (err error) {
+		warning, err = tx.describeRestrictions()
+		return err
+	})
+	return warning, err
 }
 
 // Selection chooses rows. Its zero value chooses all.

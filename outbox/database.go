@@ -3,7 +3,6 @@ package outbox
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"sync/atomic"
 	"time"
 
@@ -155,9 +154,9 @@ func (t transaction) allowLongScans() error {
 	return err
 }
 
-// allowLongWaits lets the transaction of a command outwait the locks of a busy or dead relay.
+// allowLongWaits lets the transaction of a command wait for locks as long as its role allows.
 func (t transaction) allowLongWaits() error {
-	_, err := t.exec(fmt.Sprint(`SET LOCAL lock_timeout = `, transactionTimeout.Milliseconds()))
+	_, err := t.exec(`SET LOCAL lock_timeout TO DEFAULT`)
 	return err
 }
 

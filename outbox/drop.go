@@ -40,8 +40,10 @@ func (d *Database) Drop(ctx context.Context, rows Selection, onlyHeld bool) (n D
 		if err != nil {
 			return err
 		}
-		rest.Sent, err = tx.dropSent(rows, recent)
-		return err
+		if rest.Sent, err = tx.dropSent(rows, recent); err != nil {
+			return err
+		}
+		return tx.checkKeptRowsAreGone(selectionSQL+` AND sent_at >= $3`, rows.Destination, rows.ID, recent)
 	})
 	return Dropped{n.Waiting + rest.Waiting, n.Sent + rest.Sent}, err
 }
@@ -63,8 +65,10 @@ func (d *Database) dropWithoutLock(ctx context.Context, rows Selection) (n Dropp
 		return n, recent, err
 	}
 	err = d.runLongWork(ctx, func(tx transaction) (err error) {
-		n.Sent, err = tx.dropSent(rows, time.Time{})
-		return err
+		if n.Sent, err = tx.dropSent(rows, time.Time{}); err != nil {
+			return err
+		}
+		return tx.checkKeptRowsAreGone(selectionSQL+` AND sent_at < $3`, rows.Destination, rows.ID, recent)
 	})
 	return n, recent, err
 }

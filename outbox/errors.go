@@ -40,7 +40,7 @@ func isConnectionLimit(err error) bool {
 // their data, a constraint or a trigger is at fault. Transactions on other rows may succeed.
 func concernsRows(err error) bool {
 	state := findSQLState(err)
-	return hasCode(err, codeLocked) || errors.Is(err, errNotDeleted) ||
+	return hasCode(err, codeLocked) || errors.Is(err, errNotDeleted) || errors.Is(err, errNotUpdated) ||
 		strings.HasPrefix(state, "22") || strings.HasPrefix(state, "23") || strings.HasPrefix(state, "P0")
 }
 

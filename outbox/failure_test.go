@@ -244,6 +244,20 @@ func TestChangedPasswordTakesEffectOrEndsTheRelay(t *testing.T) {
 	s.expect("box", "a2")
 }
 
+func TestStatusAndCommandsOutwaitALock(t *testing.T) {
+	t.Parallel()
+	o := newTables(t, postgres.Server(t))
+	time.AfterFunc(4*time.Second, o.beginOther(`LOCK {schema}.outbox_sent`))
+	o.status()
+	var limit string
+	Check(t, o.command(t.Context(), func(tx transaction, _ *state) error {
+		return tx.queryRow(`SHOW lock_timeout`).Scan(&limit)
+	}))
+	if limit != "0" {
+		t.Errorf("a command waits only for %s", limit)
+	}
+}
+
 // An application can have the address of the relay, and with it the role and the application_name.
 func TestTakeoverSparesAnApplicationThatCopies(t *testing.T) {
 	t.Parallel()

@@ -222,9 +222,13 @@ func (l *lane) setAsideExpired(rows []*row) error {
 // markRow stores why a row was not sent, for "outbox status".
 func (l *lane) markRow(tx transaction, r *row, cause error, held bool) error {
 	code, detail := describeProblem(cause)
-	_, err := tx.exec(`UPDATE {schema}.outbox SET held = $4, problem = $5, problem_detail = $6 WHERE `+chosenRowsSQL,
-		chooseRows(l.destination, []*row{r}, held, code, detail)...)
-	return err
+	marked, err := tx.exec(`UPDATE {schema}.outbox SET held = $4, problem = $5, problem_detail = $6
+		WHERE `+chosenRowsSQL, chooseRows(l.destination, []*row{r}, held, code, detail)...)
+	if err != nil || marked > 0 || !held {
+		return err
+	}
+	return tx.checkNoneLeft(errNotUpdated, `{schema}.outbox WHERE `+chosenRowsSQL,
+		chooseRows(l.destination, []*row{r})...)
 }
 
 // describeProblem returns an error as ASCII, which a database can store whatever its encoding.

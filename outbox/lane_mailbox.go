@@ -101,12 +101,15 @@ func (l *lane) renewBinding(next *row) (err error) {
 // holdForOtherMailbox holds the lane's rows that were meant for a mailbox other than the present one, which may be nil.
 // The span is older than the lookup, so it has no rows for an even newer mailbox.
 func (l *lane) holdForOtherMailbox(present []byte, problem, detail string) error {
+	const others = spanSQL + ` AND NOT held AND mailbox_id IS NOT NULL AND mailbox_id IS DISTINCT FROM $5`
 	var held int64
 	err := l.write(func(tx transaction) (err error) {
-		held, err = tx.exec(`UPDATE {schema}.outbox SET held = true, problem = $6, problem_detail = $7
-			WHERE `+spanSQL+` AND NOT held AND mailbox_id IS NOT NULL AND mailbox_id IS DISTINCT FROM $5`,
+		held, err = tx.exec(`UPDATE {schema}.outbox SET held = true, problem = $6, problem_detail = $7 WHERE `+others,
 			l.restArguments(present, problem, detail)...)
-		return err
+		if err != nil {
+			return err
+		}
+		return tx.checkNoneLeft(errNotUpdated, `{schema}.outbox WHERE `+others, l.restArguments(present)...)
 	})
 	if err == nil {
 		l.reportHeld(held, problem)

@@ -74,8 +74,9 @@ func (t *term) adoptRows() error {
 // term. Later, it finds the rows that came by a dump or by replication, or were changed while the triggers were off.
 func (t *term) sweep() (snapshot string, err error) {
 	var hazards []Notice
+	var restrictions string
 	err = t.db.transact(t.stopping, func(tx transaction) (err error) {
-		if err := tx.checkRowSecurity(); err != nil {
+		if err := tx.checkRowSecurity(restriction.preventsWork); err != nil {
 			return err
 		}
 		if err := t.allowBacklogScans(tx); err != nil {
@@ -90,14 +91,29 @@ func (t *term) sweep() (snapshot string, err error) {
 		if err := advanceSequence(tx); err != nil {
 			return err
 		}
+		if restrictions, err = tx.describeRestrictions(); err != nil {
+			return err
+		}
 		hazards, err = tx.listHazards()
 		return err
 	})
 	if err != nil {
 		return "", err
 	}
-	t.logNewHazards(hazards)
+	t.logNewHazards(appendRestrictions(hazards, restrictions))
+	t.storeRestrictions(restrictions)
 	return t.wakeAllLanes()
+}
+
+// storeRestrictions passes a warning to the status, which may run as another role. If that fails, the next sweep does.
+func (t *term) storeRestrictions(warning string) {
+	t.write(func(tx transaction) error {
+		return tx.updateHistory(func(s *state) bool {
+			isNew := s.history.RowSecurity != warning
+			s.history.RowSecurity = warning
+			return isNew
+		})
+	})
 }
 
 func (t *term) logNewHazards(hazards []Notice) {

@@ -169,7 +169,7 @@ func (r *Relay) beginTerm(ctx context.Context) (*term, error) {
 	var before, after history
 	var mayRelay bool
 	err := r.db.transact(ctx, func(tx transaction) error {
-		if err := tx.checkRowSecurity(); err != nil {
+		if err := tx.checkRowSecurity(restriction.preventsWork); err != nil {
 			return err
 		}
 		// A lease that is longer than any can be was taken while the database's clock was wrong.
@@ -222,6 +222,14 @@ func checkStandby(tx transaction, target Target) error {
 		return err
 	} else if !s.history.Target.leadsTo(target) {
 		return errOtherTarget
+	} else if s.isLeased {
+		return errStandby
+	}
+	// The lease has only just ended, or a policy keeps this role from taking it.
+	if found, err := tx.exec(`SELECT FROM {schema}.outbox_state FOR KEY SHARE`); err != nil {
+		return err
+	} else if found == 0 {
+		return tx.explainMissingState()
 	}
 	return errStandby
 }

@@ -81,13 +81,15 @@ func (s *state) hasPrunedSince(t time.Time) bool {
 // moveSentBack makes the rows that were sent since a time wait again, for one destination unless that is empty. They
 // keep their numbers, so they precede all newer rows. The caller must allow long scans, and end the present term.
 func (t transaction) moveSentBack(since time.Time, destination string) (rows int64, err error) {
-	return t.exec(`
-		WITH moved AS (
-			DELETE FROM {schema}.outbox_sent
-			WHERE sent_at >= $1 AND NOT expired AND ($2 = '' OR $2 IN (destination, topic)) RETURNING *
-		)
+	const chosen = `sent_at >= $1 AND NOT expired AND ($2 = '' OR $2 IN (destination, topic))`
+	rows, err = t.exec(`
+		WITH moved AS (DELETE FROM {schema}.outbox_sent WHERE `+chosen+` RETURNING *)
 		INSERT INTO {schema}.outbox (`+keptColumns+`, `+bindingColumns+`)
 		OVERRIDING SYSTEM VALUE SELECT `+keptColumns+`, `+bindingColumns+` FROM moved`, since, destination)
+	if err != nil {
+		return 0, err
+	}
+	return rows, t.checkKeptRowsAreGone(chosen, since, destination)
 }
 
 func earlier(a, b time.Time) time.Time {

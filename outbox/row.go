@@ -10,7 +10,6 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/sqsgroup"
-	"github.com/sealmq/sealmq/manage/fail"
 )
 
 // A row is a waiting message.
@@ -164,17 +163,7 @@ func (t transaction) moveToSent(destination string, rows []*row, clusterTime tim
 	return t.checkRowsAreGone(destination, rows)
 }
 
-// errNotDeleted keeps a lane from sending the same rows for ever.
-var errNotDeleted = &fail.Error{
-	Code: "not_deleted", Message: "a DELETE from the outbox leaves its rows there",
-	Hint: "remove the trigger or the policy that prevents it",
-}
-
 // checkRowsAreGone is for a DELETE that has found fewer rows than it was given. Somebody else may have deleted them.
 func (t transaction) checkRowsAreGone(destination string, rows []*row) error {
-	left, err := t.exec(`SELECT FROM {schema}.outbox WHERE `+chosenRowsSQL, chooseRows(destination, rows)...)
-	if err == nil && left > 0 {
-		return errNotDeleted
-	}
-	return err
+	return t.checkNoneLeft(errNotDeleted, `{schema}.outbox WHERE `+chosenRowsSQL, chooseRows(destination, rows)...)
 }

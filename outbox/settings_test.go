@@ -42,8 +42,20 @@ const (
 
 var settings = []setting{
 	{name: "row security without a policy", sql: secureOutbox, sweeps: true, cause: "row-level", cure: openOutbox},
-	{name: "row security for tenants", sweeps: true, cause: "row-level", cure: openOutbox,
+	{name: "row security for tenants", sweeps: true, cause: "policy tenant", cure: openOutbox,
 		sql: secureOutbox + `CREATE POLICY tenant ON {schema}.outbox USING (order_key = 'z')`},
+	{name: "row security by the user's name", sweeps: true, warning: "policy mine",
+		sql: secureOutbox + `CREATE POLICY mine ON {schema}.outbox USING (current_user = '{role}')`},
+	{name: "row security that restricts nothing", sweeps: true, warning: "policy some_rows",
+		sql: secureOutbox + openOutbox + `CREATE POLICY some_rows ON {schema}.outbox AS RESTRICTIVE USING (id > 0)`},
+	{name: "row security that refuses deletions", cause: "leaves its rows", cure: `DROP POLICY stay ON {schema}.outbox`,
+		sql: secureOutbox + openOutbox + `CREATE POLICY stay ON {schema}.outbox AS RESTRICTIVE FOR DELETE
+			USING (id < 0)`},
+	{name: "row security that refuses the lease", cause: "policy still",
+		cure: `DROP POLICY still ON {schema}.outbox_state`,
+		sql: `ALTER TABLE {schema}.outbox_state ENABLE ROW LEVEL SECURITY;
+			CREATE POLICY relay ON {schema}.outbox_state USING (true);
+			CREATE POLICY still ON {schema}.outbox_state AS RESTRICTIVE FOR UPDATE USING (version < 0)`},
 	{name: "row security that only lets read", sweeps: true, cause: "row-level", cure: openOutbox,
 		sql: secureOutbox + `CREATE POLICY reads ON {schema}.outbox FOR SELECT USING (true)`},
 	{name: "restrictive row security", sweeps: true, cause: "row-level", cure: `DROP POLICY few ON {schema}.outbox`,
@@ -284,7 +296,9 @@ func (c setting) check(t *testing.T, p *plot) {
 		SELECT $1, body, 'ü', '{"name": "Müller\\"}', '1 day 1 hour', '-1 day 1 hour'
 		FROM unnest('{a2,a3}'::bytea[]) AS body`, p.name)
 	if c.cause+c.warning != "" {
-		p.awaitNaming(c.cause+c.warning, openDatabase(t, url))
+		db := openDatabase(t, url)
+		db.timeout = 5 * time.Second // The status waits this long for a lock.
+		p.awaitNaming(c.cause+c.warning, db)
 	}
 	if c.cause != "" {
 		rollBack()

@@ -1,7 +1,6 @@
 package outbox
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"time"
@@ -33,6 +32,7 @@ type history struct {
 	ScrubbedUntil time.Time          `json:"scrubbed_until,omitzero"` // see scrubKeptRows
 	Troubles      map[string]trouble `json:"troubles,omitempty"`      // by the part of the relay
 	Skipped       map[string]Skip    `json:"skipped,omitempty"`       // by the mailbox
+	RowSecurity   string             `json:"row_security,omitempty"`  // the warning for the relay's role
 }
 
 // Target is a service in an incarnation of a cluster. It is zero until a relay has run.
@@ -94,7 +94,7 @@ func (t transaction) readState(clauses string, args ...any) (s state, err error)
 			Message: fmt.Sprintf("the outbox has version %d, and this program knows only %d", version, schemaVersion),
 		}
 	} else if errors.Is(err, pgx.ErrNoRows) {
-		return s, cmp.Or(t.checkRowSecurity(), error(errNoState))
+		return s, t.explainMissingState()
 	} else if err != nil {
 		return s, err
 	}

@@ -74,6 +74,11 @@ const statusSQL = `
 // ReadStatus counts what waits, and looks for the causes. It reads the whole backlog.
 func (d *Database) ReadStatus(ctx context.Context) (s Status, err error) {
 	err = d.transact(ctx, func(tx transaction) (err error) {
+		// The server's limit must end the wait for a lock, or the error could not name its holder.
+		tx.timeout.Reset(2 * d.timeout)
+		if _, err := tx.exec(fmt.Sprint(`SET LOCAL lock_timeout = `, d.timeout.Milliseconds())); err != nil {
+			return err
+		}
 		var from state
 		if s, from, err = tx.readBacklog(); err != nil {
 			return err
@@ -84,6 +89,11 @@ func (d *Database) ReadStatus(ctx context.Context) (s Status, err error) {
 		if s.Hazards, err = tx.listHazards(); err != nil {
 			return err
 		}
+		restrictions, err := tx.describeRestrictions()
+		if err != nil {
+			return err
+		}
+		s.Hazards = appendRestrictions(s.Hazards, from.history.RowSecurity, restrictions)
 		if s.Offered != (Target{}) {
 			if s.Twice, err = tx.countTwice(&from.history, time.Time{}); err != nil {
 				return err
@@ -98,7 +108,7 @@ func (d *Database) ReadStatus(ctx context.Context) (s Status, err error) {
 
 // readBacklog returns the part of the status that the metrics need, and the state.
 func (t transaction) readBacklog() (s Status, from state, err error) {
-	if err := t.checkRowSecurity(); err != nil {
+	if err := t.checkRowSecurity(restriction.hidesBacklog); err != nil {
 		return s, from, err
 	}
 	if from, err = t.readState(""); err != nil {
@@ -113,6 +123,9 @@ func (t transaction) readBacklog() (s Status, from state, err error) {
 		return s, from, err
 	}
 	if err := t.allowLongScans(); err != nil {
+		return s, from, err
+	}
+	if err := t.allowLongWaits(); err != nil {
 		return s, from, err
 	}
 	scan := func(row pgx.CollectableRow) (to Destination, err error) {

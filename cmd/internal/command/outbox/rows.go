@@ -35,8 +35,11 @@ func addSelectionFlags(c *cobra.Command, rows *outbox.Selection) {
 	})
 }
 
-func (o *command) reportChange(d clidoc.OutboxChange) error {
+func (o *command) reportChange(ctx context.Context, db *outbox.Database, d clidoc.OutboxChange) error {
 	d.Kind = "OutboxChange"
+	if warning, err := db.DescribeRowSecurity(ctx); err == nil && warning != "" { // The change is made in any case.
+		o.Out.Say("%s", warning)
+	}
 	if d.Twice > 0 {
 		o.Out.Say("%s", describeTwice(d.Twice))
 	}
@@ -72,7 +75,7 @@ A row goes only to the owner that it was first meant for, or to that owner's suc
 			if err != nil {
 				return err
 			}
-			return o.reportChange(clidoc.OutboxChange{Action: "retry", Rows: changed})
+			return o.reportChange(ctx, db, clidoc.OutboxChange{Action: "retry", Rows: changed})
 		}),
 	}
 	addSelectionFlags(c, &rows)
@@ -114,7 +117,7 @@ names the matching mailboxes that still have rows.`,
 			if err != nil {
 				return err
 			}
-			return o.reportChange(d)
+			return o.reportChange(ctx, db, d)
 		}),
 	}
 	addSelectionFlags(c, &rows)
@@ -154,7 +157,8 @@ repeats can arrive after newer messages of their keys.`,
 				o.Out.Say("a mailbox ignores the rows that it has stored within its deduplication window, by default " +
 					"the last 10 minutes. To deliver those again too, repeat this command after that time")
 			}
-			return o.reportChange(clidoc.OutboxChange{Action: "resend", Rows: resent.Rows, Twice: resent.Twice})
+			return o.reportChange(ctx, db,
+				clidoc.OutboxChange{Action: "resend", Rows: resent.Rows, Twice: resent.Twice})
 		}),
 	}
 	addSinceFlag(c, &since, "a `TIME`, or a span such as 2h")
@@ -209,5 +213,6 @@ func (o *command) acceptCluster(ctx context.Context, db *outbox.Database, since 
 			"no relay has stopped for another cluster")
 	}
 	o.Out.Say("the relay will send as %s", describeTarget(accepted.Target))
-	return o.reportChange(clidoc.OutboxChange{Action: "resend", Rows: accepted.Repeated, Twice: accepted.Twice})
+	return o.reportChange(ctx, db,
+		clidoc.OutboxChange{Action: "resend", Rows: accepted.Repeated, Twice: accepted.Twice})
 }
