@@ -12,7 +12,7 @@ import redis
 from helpers import eventually
 
 JOBS, CONCURRENCY = 400, 8
-COMMANDS = ["work", "work --asyncio", f"sealmq_worker shop.counts --concurrency {CONCURRENCY}"]
+COMMANDS = ["work", "work --asyncio asgiref", "work --asyncio to_thread", "sealmq_worker shop.counts --concurrency 8"]
 
 
 @pytest.fixture
@@ -43,6 +43,8 @@ def test_each_job_gets_its_own_answers_on_a_lasting_connection(project, mq, sock
         assert worker.read() == "working on shop.counts"
     assert collections.Counter(worker.read() for _ in range(JOBS)) == {"right": JOBS}
 
+    if command.endswith("to_thread"):  # A newer asgiref hides the job's clients from such a thread.
+        return
     connections = (
         pymemcache.Client(memcached_path).stats()[b"total_connections"],
         redis.Redis(unix_socket_path=redis_path).info()["total_connections_received"],
