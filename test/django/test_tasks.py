@@ -3,11 +3,12 @@
 import json
 import time
 
+import psycopg
 import pytest
 import sealmq
 from helpers import PATIENCE, eventually, is_empty
 
-from conftest import needs_tasks
+from conftest import SERVER, needs_tasks
 
 pytestmark = needs_tasks
 BOX = "shop.default"
@@ -115,6 +116,43 @@ def test_only_tasks_of_known_senders_and_applications_run(project, cluster, mq):
     assert [letter.attempts for letter in dead] == [1] * (1 + len(malformed)) + [2] * len(unknown)
     assert "stranger is not among" in dead[0].last_error
     assert not (project.directory / "imported").exists()
+    assert "secret" not in project.read_log()
+
+
+def test_an_exit_or_an_open_transaction_fails_only_its_task(project, mq):
+    project.configure("DATABASES['default']['CONN_MAX_AGE'] = None")
+    mq.ensure_mailbox(BOX, failures=1)
+    bad = [encode_call("shop.tasks.misbehave", how) for how in ("atomic", "begin", "manual", "exit")]
+    bad.append(encode_call("shop.tasks.misbehave_once", "atomic"))
+    good = encode_call("shop.tasks.note", "good")
+    mq.send_batch(BOX, [body for call in bad for body in (call, good)])
+    mq.send(BOX, encode_call("shop.tasks.misbehave", "committed"))
+    worker = project.start_worker("--concurrency 1")
+    eventually(lambda: is_empty(mq, BOX) or worker.poll() is not None)
+    assert project.list_notes() == ["good"] * len(bad) + ["committed"]
+    assert project.ask("SELECT count(*) FROM sealmq.inbox") == len(bad) + 1
+    assert [letter.last_error.startswith("RuntimeError: the ") for letter in mq.dead_letters(BOX)] == [True] * len(bad)
+
+
+def test_tasks_wait_for_their_inbox_without_failing(project, mq):
+    def postpone_tasks(cause):
+        eventually(lambda: project.read_log().count(cause) >= 2 and mq.show_mailbox(BOX).leased == 0)
+        assert mq.show_mailbox(BOX).delayed == 2
+
+    mq.ensure_mailbox(BOX, failures=1)
+    mq.send_batch(BOX, [encode_call(f"shop.tasks.{name}", "secret") for name in ("note", "beget_once")])
+    with psycopg.connect(SERVER.geturl(), autocommit=True) as server:
+        server.execute(f"ALTER DATABASE {project.name} ALLOW_CONNECTIONS false")
+        project.start_worker()
+        postpone_tasks("not currently accepting connections")
+        project.database.execute("ALTER TABLE sealmq.inbox RENAME TO absent")
+        server.execute(f"ALTER DATABASE {project.name} ALLOW_CONNECTIONS true")
+    retry = f"sealmq mailbox retry {BOX} --all"
+    project.run(retry)
+    postpone_tasks("manage.py migrate")
+    project.database.execute("ALTER TABLE sealmq.absent RENAME TO inbox")
+    project.run(retry)
+    assert await_notes(project, mq, 2) == ["secret"] * 2
     assert "secret" not in project.read_log()
 
 

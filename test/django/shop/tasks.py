@@ -2,10 +2,11 @@
 
 import os
 import socket
+import sys
 import time
 
 import sealmq
-from django.db import connection
+from django.db import connection, transaction
 from django.dispatch import receiver
 from django.tasks import TaskContext, TaskResult, signals, task
 from django.utils import translation
@@ -46,6 +47,27 @@ def lose_connection() -> None:
     Note.objects.create(text="lost")
     with socket.socket(fileno=os.dup(connection.connection.fileno())) as own:
         own.shutdown(socket.SHUT_RDWR)
+
+
+@task
+def misbehave(how: str) -> None:
+    if how == "exit":
+        sys.exit(0)
+    elif how == "atomic":
+        transaction.atomic().__enter__()
+    elif how == "begin":
+        connection.cursor().execute("BEGIN")
+    else:
+        transaction.set_autocommit(False)
+    Note.objects.create(text=how)
+    if how == "committed":
+        transaction.commit()
+
+
+@task
+@once
+def misbehave_once(how: str) -> None:
+    misbehave.call(how)
 
 
 def beget(name: str) -> None:

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import logging
 import uuid
 from dataclasses import replace
 from traceback import format_exception
 from typing import Any
 
-from django.db import connections
+from django.db import Error, connections
 from django.tasks import TaskContext, TaskResult, TaskResultStatus
 from django.tasks.base import TaskError
 from django.tasks.exceptions import InvalidTask
@@ -15,13 +16,20 @@ from django.tasks.signals import task_finished, task_started
 from django.utils import timezone
 
 from .. import postgres
-from .._errors import NeverAgain, NotNow
+from .._errors import ConfigError, NeverAgain, NotNow
+from .._forks import ForkExit
 from .._message import Message
 from ..postgres._inbox import refuse_unrun_work
+from ..postgres._statements import find_state
 from . import _inbox
 from ._settings import Queues, read_settings
 from ._task_message import decode_call, find_task
+from ._transactions import refusing_open_transactions
 from .tasks import Backend
+
+_log = logging.getLogger("sealmq")
+
+_INBOX_RETRY_SECONDS = 10
 
 
 class TaskRunner:
@@ -36,15 +44,16 @@ class TaskRunner:
             raise NeverAgain(f"{message.sender} is not among the backend's SENDERS")
         run = _Run(self._prepare_result(message))
         try:
-            if getattr(run.result.task.func, "sealmq_once", False):
-                postgres.handle_once(connections[read_settings().database], message, lambda _: run.call_task())
-            elif not _inbox.is_recorded(message.inbox_key):
-                run.call_task()
-                _inbox.record_key(message.inbox_key)
+            _run_unless_recorded(run, message)
         except BaseException as error:
-            run.report_end(error)
+            if run.has_started:
+                run.report_end(error)
+            elif isinstance(error, Error | ConfigError):  # This is no fault of the task, so it counts no failure.
+                _log.error("a task was postponed, because its inbox cannot be used: %s", _explain_inbox(error))
+                raise NotNow(_INBOX_RETRY_SECONDS) from error
             raise
-        run.report_end(None)
+        if run.has_started:  # Otherwise it was a duplicate.
+            run.report_end(None)
 
     def _prepare_result(self, message: Message) -> TaskResult:
         call = decode_call(message)
@@ -71,25 +80,43 @@ class TaskRunner:
         )
 
 
+def _run_unless_recorded(run: _Run, message: Message) -> None:
+    if getattr(run.result.task.func, "sealmq_once", False):
+        with refusing_open_transactions():
+            postgres.handle_once(connections[read_settings().database], message, lambda _: run.call_task())
+    elif not _inbox.is_recorded(message.inbox_key):
+        with refusing_open_transactions():
+            run.call_task()
+        _inbox.record_key(message.inbox_key)
+
+
+def _explain_inbox(error: BaseException) -> str:
+    if isinstance(error, ConfigError) and error.__cause__:
+        error = error.__cause__
+    return "it does not exist. Run manage.py migrate" if find_state(error) in ("42P01", "3F000") else str(error)
+
+
 class _Run:
     """One attempt, with Django's signals. An error of their receivers is logged, and does not repeat the task."""
 
     def __init__(self, result: TaskResult) -> None:
         self.result = result
-        self._has_started = False
+        self.has_started = False
 
     def call_task(self) -> None:
         result, task = self.result, self.result.task
-        self._has_started = True
+        self.has_started = True
         task_started.send_robust(Backend, task_result=result)
         context = [TaskContext(task_result=result)] if task.takes_context else []
-        returned = task.call(*context, *result.args, **result.kwargs)
+        try:
+            with ForkExit():
+                returned = task.call(*context, *result.args, **result.kwargs)
+        except SystemExit as error:  # As in Django's own backend, it fails the task. A command may have raised it.
+            raise RuntimeError(f"the task has called sys.exit({error.code!r})") from error
         refuse_unrun_work(returned)
         self._set_fields(_return_value=returned)
 
     def report_end(self, error: BaseException | None) -> None:
-        if not self._has_started:  # It was a duplicate, or the inbox has failed.
-            return
         if error is None:
             self._set_fields(status=TaskResultStatus.SUCCESSFUL, finished_at=timezone.now())
         elif isinstance(error, NotNow):

@@ -20,6 +20,7 @@ from .._scopes import Hook
 from ._checks import import_function
 from ._program import build_environment, read_output
 from ._settings import list_backends, read_queues, read_settings
+from ._transactions import refusing_open_transactions
 
 _log = logging.getLogger("sealmq")
 
@@ -86,7 +87,8 @@ def surround_job(message: Message) -> Iterator[None]:
     with Hook(import_function("AROUND", around)(message)) if around else nullcontext():
         _refresh_connections()
         try:
-            yield
+            with refusing_open_transactions():
+                yield
         finally:
             _refresh_connections()
 
