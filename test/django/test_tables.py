@@ -89,3 +89,23 @@ def test_the_relay_has_its_own_role_and_the_options_of_the_database(project, mq)
     project.configure("SEALMQ['RELAY_DATABASE']['OPTIONS'] = {'sslcrl': None}")
     project.environment["PGSSLMODE"] = "disable"
     assert "TLS" in project.refuse("sealmq_outbox status")
+
+
+def test_a_role_that_may_not_create_schemas_learns_what_it_needs(project):
+    role = project.name
+    project.database.execute(f"CREATE ROLE {role} LOGIN PASSWORD 'secret'; GRANT CREATE ON SCHEMA public TO {role}")
+    project.install(f"DATABASES['default'] |= {{'USER': {role!r}, 'PASSWORD': 'secret'}}")
+    project.database.execute(re.search("an administrator run: (.*)", project.refuse("migrate"))[1])
+    project.manage("migrate")
+    assert project.ask("SELECT count(*) FROM sealmq.outbox") == 0
+
+
+def test_a_worker_explains_wrong_credentials(project):
+    project.install("SEALMQ['HANDLERS'] = {'shop.orders': 'builtins.print'}\nSEALMQ['CREDENTIALS'] = 'absent.toml'")
+    refusal = project.refuse("sealmq_worker")
+    assert "absent.toml does not exist" in refusal
+    assert "{" not in refusal.splitlines()[-1]
+    project.configure("SEALMQ['CREDENTIALS'] = '-----BEGIN SEALMQ secret'")
+    refusal = project.refuse("check")
+    assert "$SEALMQ_CREDENTIALS" in refusal
+    assert "secret" not in refusal

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import json
 import os
 import subprocess
 
 from .._endpoint import choose_credentials, replace_credentials
-from .._errors import make_config_error
+from .._errors import ConfigError, make_config_error
 from .._program import explain_start_failure, find_program
 from ._settings import read_settings
 
@@ -29,5 +30,13 @@ def read_output(*arguments: str, environment: dict[str, str] | None = None) -> s
     except OSError as error:
         raise explain_start_failure(program, error) from error
     if done.returncode != 0:
-        raise make_config_error(done.stderr.decode(errors="replace").strip(), "")
+        raise _explain_failure(done.stderr.decode(errors="replace").strip())
     return done.stdout.decode()
+
+
+def _explain_failure(text: str) -> ConfigError:
+    try:
+        fields = json.loads(text)  # With --output=json, an error is JSON too.
+        return make_config_error(fields["message"], fields.get("hint", ""))
+    except (KeyError, TypeError, ValueError):
+        return make_config_error(text, "")

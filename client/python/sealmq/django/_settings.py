@@ -56,6 +56,8 @@ def read_settings() -> Settings:
     database = given.get("DATABASE", "default")
     if database not in settings.DATABASES:
         raise ImproperlyConfigured(f"SealMQ is to use the database {database!r}, which DATABASES does not have")
+    if "BEGIN SEALMQ" in str(given.get("CREDENTIALS")):
+        raise ImproperlyConfigured("SEALMQ['CREDENTIALS'] must be a path. Put the file's text into $SEALMQ_CREDENTIALS")
     return Settings(
         around=given.get("AROUND"),
         credentials=given.get("CREDENTIALS"),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from django.core.management.base import CommandError
 from django.db import transaction
 
 from ..postgres._statements import quote_schema
@@ -27,6 +28,8 @@ def ensure_tables(connection: Any) -> None:
         cursor.execute("SELECT pg_advisory_xact_lock(hashtext(%s))", [f"sealmq outbox {schema}"])
         cursor.execute("SELECT to_regnamespace(%s)::text, to_regclass(%s)::text", [schema, f"{schema}.outbox_state"])
         has_schema, has_tables = cursor.fetchone()
+        if not has_schema:
+            _check_right_to_create(cursor, schema)
         if not has_tables:
             sql = read_output(*printing)
             # Even IF NOT EXISTS takes the right to create schemas.
@@ -36,6 +39,16 @@ def ensure_tables(connection: Any) -> None:
         if cursor.fetchone() == (True,):
             sql = read_output(*printing, f"--relay-role={role}")
             cursor.execute(sql[sql.index("\nGRANT ") :])
+
+
+def _check_right_to_create(cursor: Any, schema: str) -> None:
+    cursor.execute("SELECT has_database_privilege(current_database(), 'CREATE'), quote_ident(current_user)")
+    may_create, role = cursor.fetchone()
+    if not may_create:
+        raise CommandError(
+            "SealMQ's tables need a schema, which the database's role may not create. "
+            f"Let an administrator run: CREATE SCHEMA {schema} AUTHORIZATION {role}"
+        )
 
 
 def empty_tables(connection: Any) -> None:
