@@ -97,7 +97,8 @@ func TestAdviceOnABadJobBesideAStuckWorker(t *testing.T) {
 		}
 		stop()
 		f.followAdvice("receiver_failing", "")
-		if time.Sleep(2 * time.Minute); f.countDead() != 2 {
+		// The delays go on doubling from those of the spared tries, of which the first minute can have six.
+		if time.Sleep(10 * time.Minute); f.countDead() != 2 {
 			t.Errorf("%d jobs are dead: %+v", f.countDead(), f.explain())
 		}
 	})
