@@ -223,6 +223,8 @@ def test_a_hook_surrounds_each_job(project, mq):
 
 
 def test_prune_deletes_only_old_keys_of_the_queues(project, mq):
+    project.add("backends.py", "from sealmq.django.tasks import Backend\nclass Subclass(Backend): pass")
+    project.configure("TASKS['default']['BACKEND'] = 'backends.Subclass'")
     project.start_worker()
     mq.send(BOX, encode_call("shop.tasks.note", "old"))
     await_notes(project, mq, 1)

@@ -11,6 +11,7 @@ from typing import Any
 
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
+from django.utils.module_loading import import_string
 
 BACKEND = "sealmq.django.tasks.Backend"
 
@@ -71,7 +72,16 @@ def read_settings() -> Settings:
 
 def list_backends() -> list[str]:
     """Return the aliases of the task backends that are SealMQ's."""
-    return [alias for alias, entry in getattr(settings, "TASKS", {}).items() if entry.get("BACKEND") == BACKEND]
+    return [alias for alias, entry in getattr(settings, "TASKS", {}).items() if _is_backend(entry.get("BACKEND", ""))]
+
+
+def _is_backend(path: str) -> bool:
+    """Report whether a path names the backend or a subclass. Django 5.2 cannot import either."""
+    try:
+        kinds = getattr(import_string(path), "__mro__", ())
+    except ImportError:
+        return path == BACKEND
+    return any(f"{kind.__module__}.{kind.__name__}" == BACKEND for kind in kinds)
 
 
 def read_queues(backend: str) -> Queues:
