@@ -24,7 +24,7 @@ RACE = -race -tags pebblegozstd $(foreach p,crypto/internal github.com/klauspost
 # A test's folder says when it runs; docs/internals/testing.md has the table. A folder that is not named here is in FULL.
 PACKAGES = $(patsubst github.com/sealmq/sealmq/%,./%,$(shell $(GO) list -e ./...))
 TOOLS = $(filter %/toolstest,$(PACKAGES))
-DATABASE = ./outbox% ./cmd/sealmq/outboxtest ./test/pipeline% ./test/frameworks
+DATABASE = ./outbox% ./cmd/sealmq/outboxtest ./test/pipeline% ./test/frameworks ./test/django
 SMOKE = ./cmd/sealmq/smoketest
 CORE = ./broker% ./client ./client/admin ./client/internal/% ./envelope ./internal/% ./manage/% ./raftlog% ./storage% ./wire%
 # The slowest packages start first, so that they do not run alone at the end.
@@ -93,6 +93,8 @@ FRAMEWORKS = test/frameworks
 FRAMEWORKS_LISTS = $(FRAMEWORKS)/packages.txt $(PYTHON_LINTERS)
 FRAMEWORKS_ENV = $(call prefix,frameworks,$(FRAMEWORKS_LISTS))
 FRAMEWORKS_VENV = $(CURDIR)/bin/frameworks-venv
+
+JS_CLIENT = client/typescript/dist/client/index.js
 
 DJANGO_ENV = $(call prefix,django,test/django/packages.txt)
 
@@ -189,9 +191,8 @@ test-postgres: ## the Go tests of the outbox with PostgreSQL 13 and 18; needs Pg
 	test -z "$$failed" || { echo "FAILED with PostgreSQL$$failed" >&2; exit 1; }
 
 test-pipeline: export PATH := $(PIPELINE_ENV)/bin:$(PATH)
-test-pipeline: build pipeline-tools client/typescript/node_modules/.package-lock.json $(PIPELINE)/node/node_modules/.package-lock.json ## the pipeline of make test-outbox; SEED= and ROUNDS= for other and more faults; RUN= for some tests
+test-pipeline: build pipeline-tools $(JS_CLIENT) $(PIPELINE)/node/node_modules/.package-lock.json ## the pipeline of make test-outbox; SEED= and ROUNDS= for other and more faults; RUN= for some tests
 	@$(call conda,$(OLDER_PIPELINE_ENV),$(PIPELINE)/older-packages.txt)
-	cd client/typescript && npx tsc
 	$(GO) build -o bin/test/ ./$(PIPELINE)/goservice
 	$(TEST) -count=1 -v ./$(PIPELINE) -sealmq '$(CURDIR)/bin/sealmq' -goservice '$(CURDIR)/bin/test/goservice' \
 	  -tools '$(PIPELINE_ENV)' -older-python '$(OLDER_PIPELINE_ENV)/bin/python' $(if $(RUN),-run '$(RUN)') \
@@ -199,6 +200,10 @@ test-pipeline: build pipeline-tools client/typescript/node_modules/.package-lock
 
 pipeline-tools:
 	@$(call conda,$(PIPELINE_ENV),$(PIPELINE_LISTS))
+
+# The compiler rewrites every file, which would break the tests of another target that is running.
+$(JS_CLIENT): client/typescript/node_modules/.package-lock.json client/typescript/tsconfig.json $(shell find client/typescript/src)
+	cd client/typescript && npx tsc
 
 test-js: client/typescript/node_modules/.package-lock.json ## the Node.js client and its package; needs Node.js 20.19 or later
 	cd client/typescript && npm test && npm run test:package
@@ -227,8 +232,7 @@ test-pip: build python-tools ## pip install from the wheel and from Git, with th
 	  -p no:cacheprovider -o faulthandler_timeout=900 -o faulthandler_exit_on_timeout=true installtests $(if $(RUN),-k '$(RUN)')
 
 test-frameworks: export PATH := $(PATH):$(PIPELINE_ENV)/bin
-test-frameworks: build pipeline-tools client/typescript/node_modules/.package-lock.json ## the code of the guide for Flask and FastAPI, the Django command of 0.6.0, and jobs that hang in every guide's worker; needs PostgreSQL and micromamba; RUN= for one, such as Flask or Hangs
-	cd client/typescript && npx tsc
+test-frameworks: build pipeline-tools $(JS_CLIENT) ## the code of the guide for Flask and FastAPI, the Django command of 0.6.0, and jobs that hang in every guide's worker; needs PostgreSQL and micromamba; RUN= for one, such as Flask or Hangs
 	@$(call conda,$(FRAMEWORKS_ENV),$(FRAMEWORKS_LISTS))
 	$(call venv,$(FRAMEWORKS_ENV),$(FRAMEWORKS_VENV))
 	$(TEST) -count=1 -v -run 'TestGuide/$(RUN)' ./$(FRAMEWORKS) -python '$(FRAMEWORKS_VENV)/bin/python'
@@ -247,17 +251,14 @@ test-django-versions: build ## the same with Django 5.2 and psycopg2, and with t
 	PATH="$$PATH:$(DJANGO_ENV)/bin" $(TEST) -count=1 -v ./test/django -select '$(RUN)' \
 	  -python '$(CURDIR)/bin/django-oldest/bin/python,$(CURDIR)/bin/django-newest/bin/python'
 
-bench-python: python-package client/typescript/node_modules/.package-lock.json ## the Python package beside boto3 and the Node.js client, in about ten minutes; AGAINST= a Python with another version
-	cd client/typescript && npx tsc
+bench-python: python-package $(JS_CLIENT) ## the Python package beside boto3 and the Node.js client, in about ten minutes; AGAINST= a Python with another version
 	'$(VENV)/bin/python' client/python/bench/compare.py $(if $(AGAINST),--against '$(AGAINST)')
 
-conformance: python-package client/typescript/node_modules/.package-lock.json ## one suite against the Go, Node.js and Python clients and the sidecar; DRIVER= adds a client; RUN= for some cases
-	cd client/typescript && npx tsc
+conformance: python-package $(JS_CLIENT) ## one suite against the Go, Node.js and Python clients and the sidecar; DRIVER= adds a client; RUN= for some cases
 	$(GO) run ./client/conformance $(if $(RUN),-run '$(RUN)',$(if $(DRIVER),,-table docs/reference/clients.md $(if $(UPDATE),-update))) \
 	  'node client/typescript/test/driver.js' 'bin/venv/bin/python client/python/tests/driver.py' $(if $(DRIVER),'$(DRIVER)')
 
-lies: build client/typescript/node_modules/.package-lock.json ## the Go client, the Node.js client and the sidecar against a node that lies; SEED= for other lies, SEEDS= or ALL=1 for more; RUN= for some scenes
-	cd client/typescript && npx tsc
+lies: build $(JS_CLIENT) ## the Go client, the Node.js client and the sidecar against a node that lies; SEED= for other lies, SEEDS= or ALL=1 for more; RUN= for some scenes
 	$(GO) run ./client/conformance -lies $(if $(SEED),-seed $(SEED)) $(if $(SEEDS),-seeds $(SEEDS)) $(if $(ALL),-all) \
 	  $(if $(RUN),-v -run '$(RUN)') 'node client/typescript/test/driver.js'
 
@@ -326,7 +327,7 @@ sources = $(or $(wildcard $(shell git ls-files --cached --others --exclude-stand
 # CI installs these before its parts start, because the linters share them with the tests.
 lint-tools: python-tools interop-python pipeline-tools lint-js-tools
 
-lint-js-tools:
+lint-js-tools: $(JS_CLIENT)
 	@$(MAKE) --no-print-directory --silent \
 	  $(addsuffix node_modules/.package-lock.json,tools/lint/ $(dir $(call sources,'*/tsconfig.json')))
 
@@ -353,7 +354,7 @@ lint-python: python-tools interop-python pipeline-tools
 lint-js: lint-js-tools
 	tools/lint/node_modules/.bin/biome ci --error-on-warnings
 	for project in client/typescript $(filter-out client/typescript/tsconfig.json,$(call sources,'*/tsconfig.json')); do \
-	  client/typescript/node_modules/.bin/tsc -p $$project || exit; done
+	  client/typescript/node_modules/.bin/tsc --noEmit -p $$project || exit; done
 
 lint-go:
 	@test -z "$$(gofmt -l .)" || { gofmt -l .; echo "gofmt would change the files above"; exit 1; }

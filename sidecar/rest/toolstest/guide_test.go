@@ -153,7 +153,8 @@ func matches(got, shown any) bool {
 	case map[string]any:
 		members, _ := got.(map[string]any)
 		for name, value := range shown {
-			if member, has := members[name]; !has || name != "stored_ms" && !matches(member, value) {
+			varies := name == "stored_ms" || name == "backoff_ms"
+			if member, has := members[name]; !has || !varies && !matches(member, value) {
 				return false
 			}
 		}

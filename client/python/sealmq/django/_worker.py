@@ -75,8 +75,9 @@ def _try_mailbox(mq: Client, source: Source) -> None:
     if source.ttl and 0 < seconds < source.ttl.total_seconds():
         _log.warning(
             "%s has a ttl of %s, which is less than the backend's option TTL, so a task can expire before its "
-            "run_after. Change the option, or run: sealmq mailbox set %s ttl=%ds",
-            *(source.mailbox, ttl, source.mailbox, source.ttl.total_seconds()),
+            "run_after. Lower the option, or raise the mailbox's ttl",
+            source.mailbox,
+            ttl,
         )
 
 
