@@ -70,7 +70,7 @@ async def test_errors_name_their_cause_and_quote_no_content(site, count_rows, ca
 async def test_a_pool_and_a_database_of_the_wrong_kind_are_refused(site, count_rows):
     with pytest.raises(sealmq.InvalidRequestError, match="not in a transaction"):
         await site.send(site.pool, "a", "")
-    with pytest.raises(TypeError, match="psycopg 3 or SQLAlchemy"):
+    with pytest.raises(TypeError, match="psycopg 3, SQLAlchemy or Django"):
         await site.send(site.url, "a", "")
     async with site.transact() as db:
         with pytest.raises(TypeError, match=f"use {site.calls.__name__}$"):
