@@ -366,7 +366,7 @@ func (d BackupKit) Render(p *Page) {
 	p.Table(nil, [][]string{
 		{"kit", d.File + ", written and read back"}, {"cluster", d.Cluster}, {"destination", d.Destination},
 		{"signer", d.Signer}, {"head", d.Head}, {"nodes", strings.Join(d.Members, " ")},
-		{"authorities", fmt.Sprintf("the CAs, their private keys and %d issued certificate(s)", d.Certificates)},
+		{"authorities", fmt.Sprintf("the CAs and %d issued certificate(s)", d.Certificates)},
 	})
 }
 
