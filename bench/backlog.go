@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// eventsPerKey is how many consecutive messages share an ordering key, as the events of one order do.
+	// eventsPerKey is how many messages share an ordering key. With random keys, it is the average.
 	eventsPerKey = 4
 	// The delays of a backlog are spread evenly over this range.
 	minDelayMillis, maxDelayMillis = 100, 500
@@ -31,6 +31,7 @@ type Backlog struct {
 	Name string
 
 	options  func(n int) []client.SendOption // of the n-th message, from 0; may be nil
+	keyOf    keySpread                       // nil without ordering keys
 	order    backlogOrder
 	requeued bool // All messages become dead letters and are requeued before they are drained.
 }
@@ -39,9 +40,7 @@ type Backlog struct {
 func Backlogs() []Backlog {
 	return []Backlog{
 		{Name: "plain", order: oldestFirst},
-		{Name: "keys", order: byKey, options: func(n int) []client.SendOption {
-			return []client.SendOption{client.OrderKey(strconv.Itoa(n / eventsPerKey)), client.Key(strconv.Itoa(n))}
-		}},
+		{Name: "keys", order: byKey, keyOf: adjacentKeys},
 		{Name: "priorities", order: byPriority, options: func(n int) []client.SendOption {
 			return []client.SendOption{client.WithPriority(priorities[n%len(priorities)])}
 		}},
@@ -50,8 +49,25 @@ func Backlogs() []Backlog {
 			return []client.SendOption{client.After(time.Duration(millis) * time.Millisecond)}
 		}},
 		{Name: "dead", order: oldestFirst, requeued: true},
+		{Name: "scattered-keys", order: byKey, keyOf: scatteredKeys},
+		{Name: "random-keys", order: byKey, keyOf: randomKeys},
 	}
 }
+
+// keySpread returns the ordering key of the n-th message, which is a number below keys.
+type keySpread func(n, keys int) int
+
+// countKeys returns how many ordering keys a backlog has at most.
+func countKeys(messages int) int { return (messages + eventsPerKey - 1) / eventsPerKey }
+
+// adjacentKeys gives each key consecutive messages, like the events of one transaction.
+func adjacentKeys(n, _ int) int { return n / eventsPerKey }
+
+// scatteredKeys gives the messages to all keys in turn, so that those of a key are as far apart as possible.
+func scatteredKeys(n, keys int) int { return n % keys }
+
+// randomKeys picks each message's key at random, as if customers acted independently.
+func randomKeys(n, keys int) int { return int(rand.NewPCG(uint64(n), 0).Uint64() % uint64(keys)) }
 
 // BacklogRun has the figures that only [Backlog.Run] measures.
 type BacklogRun struct {
@@ -134,6 +150,10 @@ func (l *backlogLoad) fill(ctx context.Context) error {
 		if l.options != nil {
 			options = l.options(n)
 		}
+		if l.keyOf != nil {
+			key := l.keyOf(n, countKeys(l.messages))
+			options = append(options, client.OrderKey(strconv.Itoa(key)), client.Key(strconv.Itoa(n)))
+		}
 		body := slices.Clone(template)
 		(&stamp{sequence: uint64(n + 1)}).put(body)
 		sender.Send(ctx, body, options...)
@@ -189,7 +209,7 @@ func (l *backlogLoad) handleAll(ctx context.Context, result error) error {
 	defer fail(nil)
 	working, stop := context.WithCancel(ctx)
 	defer stop()
-	check := newBacklogCheck(l.order, l.messages, l.o.Concurrency)
+	check := newBacklogCheck(l.order, l.keyOf, l.messages, l.o.Concurrency)
 	var handled atomic.Int64
 	go func() {
 		if err := awaitMessages(ctx, &handled, int64(l.messages)); err != nil {

@@ -33,10 +33,16 @@ type backlogCheck struct {
 	slack  int
 	seen   []atomic.Bool
 	counts [len(priorities)]atomic.Int64 // by priority; without priorities, only the first is used
+	keyOf  keySpread
+	latest []atomic.Int32 // the number of each ordering key's latest message
 }
 
-func newBacklogCheck(order backlogOrder, messages, handlers int) *backlogCheck {
-	return &backlogCheck{order: order, slack: handlers - 1, seen: make([]atomic.Bool, messages)}
+func newBacklogCheck(order backlogOrder, keyOf keySpread, messages, handlers int) *backlogCheck {
+	c := &backlogCheck{order: order, slack: handlers - 1, seen: make([]atomic.Bool, messages), keyOf: keyOf}
+	if order == byKey {
+		c.latest = make([]atomic.Int32, countKeys(messages))
+	}
+	return c
 }
 
 // noteMessage returns an error if a body is changed, repeated or out of order.
@@ -64,7 +70,8 @@ func (c *backlogCheck) noteOrder(n int) bool {
 	case oldestFirst:
 		return n < int(c.counts[0].Add(1))+c.slack
 	case byKey:
-		return n%eventsPerKey == 0 || c.seen[n-1].Load()
+		before := c.latest[c.keyOf(n, len(c.latest))].Swap(int32(n))
+		return int(before) <= n
 	case byPriority:
 		const highest = len(priorities) - 1
 		priority, rank := n%len(priorities), n/len(priorities)

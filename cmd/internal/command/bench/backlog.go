@@ -19,11 +19,13 @@ const backlogHelp = `Fills one mailbox, and measures how fast one worker drains 
 these workloads with each number of --messages, each on new nodes. Every other round runs
 them in reverse order. --runs sets the number of rounds.
 
-  plain       messages without options
-  keys        four messages for each ordering key, with idempotency keys
-  priorities  three priorities in turn
-  delays      delays of 100 to 500 ms, which are all due when the worker starts
-  dead        dead letters, which are all requeued when the worker starts
+  plain           messages without options
+  keys            four adjacent messages for each ordering key, with idempotency keys
+  priorities      three priorities in turn
+  delays          delays of 100 to 500 ms, which are all due when the worker starts
+  dead            dead letters, which are all requeued when the worker starts
+  scattered-keys  like keys, but the keys take turns, so that a key's messages are far apart
+  random-keys     like keys, but each message gets one of them at random
 
 The benchmark fails if a message is lost, changed or repeated. Except with delays, it also
 fails if a message is out of order. Each figure is the median of the rounds:
