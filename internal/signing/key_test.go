@@ -67,6 +67,8 @@ func actAsProgram(behaviour, verb string, algorithm Algorithm) {
 	case verb == "public" && behaviour == "uses other forms":
 		_ = pem.Encode(os.Stdout, &pem.Block{Type: "PUBLIC KEY", Bytes: answer})
 		return
+	case verb == "public" && behaviour == "gives a bare key" && !isECDSA:
+		answer = key.Public().(ed25519.PublicKey)
 	case verb == "public":
 	case isECDSA && behaviour == "uses other forms":
 		r, s, _ := ecdsa.Sign(rand.Reader, private, data)
@@ -99,7 +101,7 @@ func useProgram(t *testing.T, behaviour string) {
 }
 
 func TestKeySignsAfterItWasSaved(t *testing.T) {
-	for _, behaviour := range []string{"works", "uses other forms"} {
+	for _, behaviour := range []string{"works", "uses other forms", "gives a bare key"} {
 		for _, algorithm := range []Algorithm{P256, Ed25519} {
 			useProgram(t, behaviour)
 			fetched, err := Fetch("prod-1", algorithm)

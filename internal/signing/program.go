@@ -2,6 +2,7 @@ package signing
 
 import (
 	"crypto"
+	"crypto/ed25519"
 	"crypto/x509"
 	"encoding/base64"
 	"encoding/pem"
@@ -70,11 +71,7 @@ func askPublicKey(name string, algorithm Algorithm) (crypto.PublicKey, error) {
 	if err != nil {
 		return nil, err
 	}
-	der, _ := base64.StdEncoding.AppendDecode(nil, answer)
-	if block, _ := pem.Decode(answer); block != nil {
-		der = block.Bytes
-	}
-	public, err := x509.ParsePKIXPublicKey(der)
+	public, err := parsePublicKey(answer)
 	if err != nil {
 		return nil, &Error{Wrong, name, "its output is not a public key in PEM or base64"}
 	}
@@ -82,6 +79,18 @@ func askPublicKey(name string, algorithm Algorithm) (crypto.PublicKey, error) {
 		return nil, &Error{Wrong, name, "the key is not of the type " + string(algorithm)}
 	}
 	return public, nil
+}
+
+// parsePublicKey reads a SubjectPublicKeyInfo in PEM or base64, or the bare bytes of an Ed25519 key in base64.
+func parsePublicKey(answer []byte) (crypto.PublicKey, error) {
+	if block, _ := pem.Decode(answer); block != nil {
+		return x509.ParsePKIXPublicKey(block.Bytes)
+	}
+	decoded, err := base64.StdEncoding.AppendDecode(nil, answer)
+	if err == nil && len(decoded) == ed25519.PublicKeySize {
+		return ed25519.PublicKey(decoded), nil
+	}
+	return x509.ParsePKIXPublicKey(decoded)
 }
 
 // provenFor is how long a valid signature stands in for a probe.

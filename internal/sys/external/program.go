@@ -70,12 +70,21 @@ func (p *Program) Run(input []byte, args ...string) ([]byte, error) {
 	return bytes.TrimSpace(stdout), nil
 }
 
-var keyLike = regexp.MustCompile(`[\w+/=-]{24,}`)
+var (
+	keyLike = regexp.MustCompile(`[\w+/=-]{24,}`)
+	// errorName matches the errors of PKCS #11 and of AWS. Any other long word may be a secret, even one of letters.
+	errorName = regexp.MustCompile(`^(CKR_[A-Z_]+|[A-Z][A-Za-z]+Exception)$`)
+)
 
 // findComplaint returns the last line of a program's stderr, without anything that looks like a key or a token.
 func findComplaint(stderr []byte) string {
 	text := strings.TrimSpace(string(stderr))
-	text = keyLike.ReplaceAllString(text[strings.LastIndexByte(text, '\n')+1:], "...")
+	text = keyLike.ReplaceAllStringFunc(text[strings.LastIndexByte(text, '\n')+1:], func(word string) string {
+		if errorName.MatchString(word) {
+			return word
+		}
+		return "..."
+	})
 	return text[:min(len(text), 200)]
 }
 
