@@ -101,6 +101,9 @@ DJANGO_ENV = $(call prefix,django,test/django/packages.txt)
 STORES_LIST = cmd/sealmq/toolstest/testdata/stores.txt
 STORES_ENV = $(call prefix,stores,$(STORES_LIST))
 
+VAULT_LIST = cmd/sealmq/toolstest/testdata/vault.txt
+VAULT_ENV = $(call prefix,vault,$(VAULT_LIST))
+
 DOCS_ENV = $(call prefix,docs,tools/docs/packages.txt)
 LINT_ENV = $(call prefix,lint,tools/lint/packages.txt)
 
@@ -463,6 +466,10 @@ stores: ## the cycle of backups against SeaweedFS on loopback; needs micromamba,
 	$(GO) test -count=1 -vet=off -timeout 30m -v -run '^TestRealStores$$' ./cmd/sealmq/toolstest \
 	  -stores '$(or $(STORES),$(STORES_ENV)/bin/weed)'
 
+vault: ## the HSM page against Vault on loopback; needs micromamba, curl and jq
+	@$(call conda,$(VAULT_ENV),$(VAULT_LIST))
+	$(GO) test -count=1 -vet=off -timeout 30m -v -run '^TestVaultSigningProgram$$' ./cmd/sealmq/toolstest -vault '$(VAULT_ENV)/bin/vault'
+
 soak: ## the tests that take minutes or hours, at their full size
 	$(GO) test -timeout 0 $(SOAK) -long
 
@@ -473,5 +480,5 @@ fuzz: ## every fuzz target for ten seconds on one CPU; FUZZTIME= for another tim
 	  xargs -n 2 -P "$$(getconf _NPROCESSORS_ONLN)" sh -c \
 	  '$(GO) test -vet=off -run "^$$" -fuzz "^$$1$$" -fuzztime $(FUZZTIME) -parallel 1 "$$0" || { echo "$$1 has failed" >&2; exit 1; }'
 
-.PHONY: help ci release-check lint lint-tools lint-js-tools lint-shell lint-python lint-js lint-go rekeys test-repo build packages test-packages vulns demo test test-race test-full test-tools test-outbox test-postgres test-pipeline pipeline-tools test-js python-tools python-package test-python test-guides test-pip test-frameworks test-django test-django-versions bench-python conformance lies lies-planted interop interop-python test-celery test-java docs chart test-deploy browser check promises claims bench bench-peers bench-topics bench-readme generate prove prove-sample sim sim-years sim-exact sim-planted stores soak fuzz
+.PHONY: help ci release-check lint lint-tools lint-js-tools lint-shell lint-python lint-js lint-go rekeys test-repo build packages test-packages vulns demo test test-race test-full test-tools test-outbox test-postgres test-pipeline pipeline-tools test-js python-tools python-package test-python test-guides test-pip test-frameworks test-django test-django-versions bench-python conformance lies lies-planted interop interop-python test-celery test-java docs chart test-deploy browser check promises claims bench bench-peers bench-topics bench-readme generate prove prove-sample sim sim-years sim-exact sim-planted stores vault soak fuzz
 .DEFAULT_GOAL := help

@@ -1,9 +1,9 @@
 #!/bin/sh
 # Signs with the keys of the CAs and the organisation in a PKCS #11 token, as docs/operating/hsm.md describes:
 #
-#     export SEALMQ_SIGNER=/etc/sealmq-renew/pkcs11-sign.sh
+#     export SEALMQ_SIGNER=/etc/sealmq-renew/sign
 #
-# It is tested with SoftHSM 2, not with hardware. It needs pkcs11-tool from OpenSC, and these variables:
+# It is tested with SoftHSM 2, not with hardware. It needs pkcs11-tool from OpenSC 0.23 to 0.27, and these variables:
 #
 #     PKCS11_MODULE     the path of the token's library
 #     PKCS11_TOKEN      the label of the token
@@ -40,21 +40,27 @@ ask() {
 		>"$scratch/said" 2>"$scratch/error" || fail "$(grep -v -e '^Aborting' -e '^$' "$scratch/error" | tail -n 1)"
 }
 
-# find_id sets id to the ID of the private key with the name. When pkcs11-tool signs, it ignores --label.
-find_id() {
+# find_ids sets ids to the IDs of the private keys with the name, one on each line. When pkcs11-tool signs, it ignores
+# --label. Since OpenSC 0.27, it lists an ID as 0a:0b:0c:0d:0e, a short one as 2571 (0x0a:0b), and a long one on several
+# lines.
+find_ids() {
 	ask --list-objects --type privkey
-	id=$(awk -v name="$name" '
+	ids=$(awk -v name="$name" '
+		function hex(text) { sub(/^.*0x/, "", text); gsub(/[:)]/, "", text); return text }
+		in_id && /^ +[0-9a-f][0-9a-f](:[0-9a-f][0-9a-f])*$/ { printf "%s", hex($1); next }
+		in_id { print ""; in_id = 0 }
 		/^[^ ]/ { label = "" }
 		$1 == "label:" && NF == 2 { label = $2 }
-		$1 == "ID:" && label "" == name { print $2 }' "$scratch/said")
+		$1 == "ID:" && label "" == name { printf "%s", hex($NF); in_id = 1 }' "$scratch/said")
 }
 
+# need_id sets id to the ID of the only private key with the name.
 need_id() {
-	find_id
-	case $id in
-	"") fail "the token has no key with that label and an ID" ;;
-	*[!0-9a-f]*) fail "the token has several keys with that label" ;;
-	esac
+	find_ids
+	[ -n "$ids" ] || fail "the token has no key with that label and an ID"
+	[ "$(echo "$ids" | wc -l)" -eq 1 ] || fail "the token has several keys with that label"
+	case $ids in *[!0-9a-f]*) fail "this version of pkcs11-tool lists the key's ID in an unknown form" ;; esac
+	id=$ids
 }
 
 case $1 in
@@ -70,8 +76,8 @@ sign)
 	base64 <"$scratch/signature"
 	;;
 create)
-	find_id
-	[ -z "$id" ] || fail "the token already has a key with that label"
+	find_ids
+	[ -z "$ids" ] || fail "the token already has a key with that label"
 	ask --keypairgen --key-type "$type" --usage-sign --label "$name" --id "$(od -An -N16 -tx1 /dev/urandom | tr -d ' ')"
 	;;
 *) fail "usage: $0 public|sign|create NAME p256|ed25519" ;;

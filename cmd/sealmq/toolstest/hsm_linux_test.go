@@ -21,10 +21,8 @@ func TestRenewJobUsesTheSigningProgram(t *testing.T) {
 	// A host has its own /etc, without the link that leads to awk.
 	s.shell(`cp "$REPOSITORY/docs/pkcs11-sign.sh" /mnt; ln -s "$(readlink -f /usr/bin/awk)" /mnt/bin/awk`)
 	commands := strings.ReplaceAll(s.readCommands("hsm.md"), "/usr/share/doc/sealmq", "/mnt")
-	s.run("ca", `mkdir /etc/softhsm /var/lib/sealmq-renew/tokens
-		echo directories.tokendir = /var/lib/sealmq-renew/tokens >/etc/softhsm/softhsm2.conf
-		softhsm2-util --init-token --free --label sealmq --pin 271828 --so-pin 271828; echo 271828 >~/hsm.pin
-		`+s.Find(commands, `(?s)^(.*?prod-1-org ed25519\n)`)+onCA+`
+	s.run("ca", "echo 271828 >~/hsm.pin\n"+s.Find(commands, `(?s)^(.*?softhsm2-util.*?\n)`)+
+		s.Find(commands, `(?s)(for ca in .*?prod-1-org ed25519\n)`)+onCA+`
 		sealmq init --out cluster --nodes 1 --external-keys prod-1
 		sealmq server --config cluster/nodes/n1/config.toml >/var/lib/node.log 2>&1 &
 		sealmq --timeout 5m grant ls`, "")
@@ -32,5 +30,9 @@ func TestRenewJobUsesTheSigningProgram(t *testing.T) {
 	s.run("ca", onCA+"! sealmq job install renew", `the job has no SEALMQ_SIGNER`)
 	s.run("ca", onCA+s.Find(commands, `(sealmq job install renew.*)`), `installed sealmq-renew.timer`)
 	s.run("ca", onCA+"sealmq job install renew", `installed sealmq-renew.timer`)
+
+	// The job can also use the keys that root creates later.
+	s.run("ca", onCA+"export $(cat ~/signer.env)\n"+s.Find(commands, `(for ca in .*prod-2.*\n.*\n.*\n)`)+
+		"systemctl start sealmq-renew; sealmq authority ls", `prod-2-operator`)
 	s.run("ca", "echo 314159 >/etc/sealmq-renew/pin; ! systemctl start sealmq-renew", `CKR_PIN_INCORRECT`)
 }
