@@ -42,6 +42,7 @@ var dangers = map[string]string{
 	"reseed": replaces, "id new --replace": replaces, "id rekey": replaces, "org init --replace": replaces,
 	"org sign": replaces, "trust accept": replaces, "trust add": replaces, "renew --new-keys": replaces,
 	"service update --new-key": replaces, "service update --stolen": replaces, "backup kit --yes": replaces,
+	"backup finish --yes": replaces,
 
 	"mailbox reclaim": `take(s)? (\w+ ){0,3}(over|back)`, "grant add manage": owns, "org title": owns,
 	"service add --owns": owns,
@@ -52,6 +53,7 @@ var dangers = map[string]string{
 var harmless = []string{
 	"account add", "account set", "address add", "authority new", "authority switch", "backup cancel",
 	"backup create", "backup dismiss", "backup drill", "backup export", "backup init", "backup key new", "backup kit",
+	"backup finish",
 	"backup open", "backup restore", "backup schedule", "cluster set", "cluster start", "console", "dead requeue",
 	"dev", "export", "grant add", "id new", "id pack", "id passphrase", "id sign", "import", "init", "issuer new",
 	"job install", "key new", "key rotate", "kubernetes roll", "kubernetes secrets", "login", "mailbox create",

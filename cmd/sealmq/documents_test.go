@@ -271,6 +271,16 @@ func sampleDocuments() []api.Document {
 			Unfinished: []api.Unfinished{}}, api.Restored{Kind: "BackupDrill", Setup: restore.SetupOf(changingSetup())},
 		api.BackupOpen{Kind: "BackupOpen", Open: true, Rights: api.Rights{Grants: []api.Grant{},
 			Blocks: []api.BlockItem{}}, Unfinished: restore.SetupOf(nil).NotCarried},
+		api.BackupFinish{Kind: "BackupFinish", Steps: []api.FinishStep{
+			{Name: "backups", State: api.StepDone, Detail: "backup 1 is at /mnt/vault\nsigner: 0e"},
+			{Name: "kit", State: api.StepFailed, Detail: "the drill failed", Next: "pass another key"},
+		}, Names: []api.Statement{{Name: "shop", Owns: "shop.>", ExpiresAt: at}}, History: []api.Statement{},
+			Certificates: []api.DoubtedCertificate{{Name: "operator/eve", Issued: at, Why: "it is new", File: "a.crt"}},
+			Code:         "0a-0b", RehearsalSigns: []string{}, Next: "sealmq backup finish --yes",
+			Clocks: api.ClocksOf(&client.Status{TimeHeld: time.Hour, ClockAhead: time.Minute, Nodes: []client.NodeStatus{
+				{Node: "n1", Info: &wire.NodeInfo{}}, {Node: "n2", Info: &wire.NodeInfo{AheadMillis: 600_000}},
+				{Node: "n3"},
+			}}, time.Time(at)), Doctor: &api.Diagnosis{Kind: "Diagnosis", Items: []api.Finding{}}},
 		api.BackupPruned{Kind: "BackupPruned", Kept: 2, Backups: 3, Files: 12, Bytes: 9000, Refused: 1, Locked: 1,
 			Secrets: 1, Leftovers: 2000, Spared: 3000,
 			Restorable: []api.Restorable{{First: 3, Last: 16, Since: at, State: api.RestoresLater, DeletedBefore: at},

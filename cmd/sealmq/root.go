@@ -12,6 +12,7 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/command/cluster"
 	"github.com/sealmq/sealmq/cmd/internal/command/console"
 	"github.com/sealmq/sealmq/cmd/internal/command/dev"
+	"github.com/sealmq/sealmq/cmd/internal/command/finish"
 	"github.com/sealmq/sealmq/cmd/internal/command/kubernetes"
 	"github.com/sealmq/sealmq/cmd/internal/command/mailbox"
 	"github.com/sealmq/sealmq/cmd/internal/command/message"
@@ -87,7 +88,7 @@ func newRoot(a *cli.App) *cobra.Command {
 		access.NewIssuerCommand(a), access.NewLoginCommand(a),
 		access.NewRenewCommand(a), access.NewAuthorityCommand(a, backup.NewAuthorityRestore(a)),
 		access.NewTrustCommand(a), cluster.NewKeyCommand(a), access.NewAuditCommand(a), cluster.NewReportCommand(a))
-	addCommands(root, "repair", cluster.NewCapacityCommand(a), backup.NewCommand(a),
+	addCommands(root, "repair", cluster.NewCapacityCommand(a), backup.NewCommand(a, finish.NewCommand(a)),
 		node.NewReseedCommand(a), node.NewRecoverCommand(a), node.NewDebugCommand(a))
 	addCommands(root, "measure", dev.NewDemoCommand(a), bench.NewCommand(a))
 	addCommands(root, "other", newVersion(a))

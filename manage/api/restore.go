@@ -171,6 +171,7 @@ type BackupOpen struct {
 	Rights
 	Unfinished []Unfinished `json:"unfinished"` // what is left to set up
 	Backups    bool         `json:"-"`          // are set up
+	Restored   bool         `json:"-"`          // the cluster comes from a restore
 }
 
 func (d BackupOpen) Render(p *Page) {
@@ -181,10 +182,14 @@ func (d BackupOpen) Render(p *Page) {
 	case len(d.Unfinished) > 0:
 		p.Line("the cluster is open. The following must still be set up, and sealmq doctor warns until then:")
 		renderUnfinished(p, d.Unfinished)
-	case d.Backups:
+	case d.Backups, d.Restored:
 		p.Line("the cluster is open")
 	default:
 		p.Line("the cluster is open. It creates no backups until you run: sealmq backup init")
+	}
+	if d.Open && d.Restored {
+		p.Line("to see the plan for backups, the kit, renewals and the jobs, unless this is a rehearsal:")
+		p.Line("next:  %s", doctor.FinishRestore)
 	}
 }
 

@@ -20,7 +20,7 @@ var RestoreDifferences = []Difference{
 	{"accounts", "An account that has enrolled, or lost a credential or a role, after the backup needs a reset"},
 	{"nodes", "Nodes have new keys and certificates, groups are placed anew, and removed nodes are forgotten"},
 	{"host_settings", "Zones, root key protection, the operator listener and network settings must be set again"},
-	{"backups", "Backups need backup init and a new kit. Erasures are outstanding until the old ones are pruned"},
+	{"backups", "Backups and the kit need backup finish. Erasures are outstanding until the old ones are pruned"},
 	{"statements", "Names and titles that the kit lacks are renewed only after org adopt, and erased ones never"},
 	{"certificates", "There is a new admin. renew has you confirm what the kit lacks, and needs unused ones as files"},
 	{"audit_log", "The audit log continues from the backup, with events for the restore and the ledger"},

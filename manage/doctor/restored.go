@@ -36,7 +36,7 @@ func Unfinished(b *client.Backups, nodes []client.NodeStatus) []Finding {
 		case b.Signer != "":
 			why, next = "the restored cluster has no backup schedule", "sealmq backup schedule --every 5m"
 		case len(b.Recipients) == 0:
-			next += WithRecipients
+			next = InitWithRecipients("DESTINATION")
 		}
 		all.add(restoreUnfinished, name, "%s.\nIf you do not need it: sealmq backup dismiss %s", why, name).
 			advise("%s", next)
@@ -46,7 +46,7 @@ func Unfinished(b *client.Backups, nodes []client.NodeStatus) []Finding {
 
 // setUpAgain has what a restore cannot carry over: what the former cluster had, and how to set it up again.
 var setUpAgain = map[string]struct{ was, next string }{
-	unfinishedBackups: {"the restored cluster has no backup destination", "sealmq backup init --to DESTINATION"},
+	unfinishedBackups: {"the restored cluster has no backup destination", FinishRestore},
 	"leader-zone": {"the original cluster preferred one zone for its leaders",
 		"when the nodes have their zones: sealmq cluster set leader-zone=ZONE"},
 	"root_key": {"a passphrase or a key service protected the original root keys, which a restore does not repeat",
@@ -70,8 +70,13 @@ func SetUpAgain(name string) (was, next string) {
 	return s.was, s.next
 }
 
-// WithRecipients is appended to the suggested "backup init" command if the previous recipients are unknown.
-const WithRecipients = " --recipient A --recipient B"
+// FinishRestore is the command that prints the plan for what remains after a restored cluster was opened.
+const FinishRestore = "sealmq backup finish --kit FILE --key FILE"
+
+// InitWithRecipients returns the command that sets up backups if the previous recipients are unknown.
+func InitWithRecipients(destination string) string {
+	return "sealmq backup init --to " + destination + " --recipient A --recipient B"
+}
 
 // ScheduleText describes a backup schedule, such as "every 5m".
 func ScheduleText(everySeconds, rateBytes int64) string {

@@ -18,6 +18,8 @@ import (
 
 // Blocking is the block of a name, with what was known of the name before.
 type Blocking struct {
+	IsNameCertain bool // nobody has typed the name, so an unknown one is no reason for a warning
+
 	access Access
 	name   string
 
@@ -83,7 +85,9 @@ func (b *Blocking) Run(ctx context.Context) (api.Blocked, error) {
 		return api.Blocked{}, fail.NeedsAdmin(b.access.Client, err)
 	}
 	d := api.Blocked{Kind: "Blocked", Name: b.name, Before: api.Time(before)}
-	b.sayDoubts()
+	if !b.IsNameCertain {
+		b.sayDoubts()
+	}
 	if b.known != nil {
 		d.Connections = new(0)
 		if len(b.known.Unanswered) > 0 {

@@ -7,7 +7,7 @@
 //     and prunes the backups.
 //   - A [Job] chooses a backup of a Source and the ledger entries to omit, and checks the CAs. Package rebuild then
 //     writes the tree of the restored cluster, or that of a drill. The Job brings the CA directory up to date last.
-//   - [OpenCluster] lets clients into a restored cluster.
+//   - [OpenCluster] lets clients into a restored cluster. A [KitRenewal] then gives that cluster a kit of its own.
 //
 // The package reaches the operator and the cluster only through [Env]. Its errors name the flags of the command line.
 // Each operation is sequential, and the package has no locks.

@@ -48,7 +48,7 @@ func (j *Job) Drill(ctx context.Context, show func(*Result) error) error {
 			j.reportDrill(ctx, from.Backup.List)
 		}
 	}
-	if j.Kit != nil && j.Asked {
+	if j.Kit != nil && j.Asked && !j.isKitUnwritten {
 		j.registerKit(ctx, j.Kit)
 	}
 	if err == nil {

@@ -29,7 +29,8 @@ type Job struct {
 	Omit           Omission
 	Scratch        string // the directory for temporary files; by default the system's
 
-	held heldKeys // zero without Kit and CA
+	held           heldKeys // zero without Kit and CA
+	isKitUnwritten bool     // no file has the kit yet, so the cluster must not rely on it
 }
 
 // Result is what a [Job] has restored, or would restore.

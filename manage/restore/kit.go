@@ -33,6 +33,10 @@ type KitWriter struct {
 	StoreCA  string // a file with the S3 server's CA certificate; by default the one that the destination names
 	// ReadPassphrase returns the kit's passphrase. It is called only after the kit has passed its checks.
 	ReadPassphrase func() (string, error)
+	// Prove, if set, tests the kit before the first write.
+	Prove func(*backup.Kit) error
+	// Former, if set, is an earlier kit. Its certificate of the S3 server is kept if this machine lacks that file.
+	Former *backup.Kit
 
 	// The nodes must report these values, unless they are empty.
 	Signer, Destination string
@@ -47,6 +51,11 @@ func (k *KitWriter) Write(ctx context.Context) (api.BackupKit, error) {
 	}
 	if err := cmp.Or(k.checkExpected(kit), checkKitPlace(k.File, k.CA, kit)); err != nil {
 		return d, err
+	}
+	if k.Prove != nil {
+		if err := k.Prove(kit); err != nil {
+			return d, err
+		}
 	}
 	passphrase, err := k.ReadPassphrase()
 	if err != nil {
@@ -112,7 +121,12 @@ func (k *KitWriter) assembleKit(ctx context.Context) (_ *backup.Kit, d api.Backu
 				"wait a minute. Nothing was written",
 		}
 	}
-	if kit.StoreCA, err = readStoreCA(k.StoreCA, kit.Destination); err != nil {
+	kit.StoreCA, err = readStoreCA(k.StoreCA, kit.Destination)
+	if err != nil && k.StoreCA == "" && k.Former != nil &&
+		destination.CAFile(k.Former.Destination) == destination.CAFile(kit.Destination) {
+		kit.StoreCA, err = k.Former.StoreCA, nil
+	}
+	if err != nil {
 		return nil, d, err
 	}
 	certificates, unread := files.AddIssued(k.CA)

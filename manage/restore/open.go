@@ -35,6 +35,7 @@ func OpenCluster(ctx context.Context, e ops.Env, c *client.Client, confirmed boo
 		return d, err
 	}
 	d = api.BackupOpen{Kind: "BackupOpen", Open: !b.Closed, Rights: rights, Unfinished: left, Backups: b.Signer != ""}
+	d.Restored = !b.Restored.IsZero()
 	return d, nil
 }
 

@@ -28,7 +28,7 @@ func SetupOf(setup *backup.Setup) *api.Setup {
 	for _, name := range setup.Unfinished() {
 		why, next := doctor.SetUpAgain(name)
 		if name == backup.UnfinishedBackups && len(setup.Recipients) == 0 {
-			next += doctor.WithRecipients
+			next = doctor.InitWithRecipients("DESTINATION")
 		}
 		d.NotCarried = append(d.NotCarried, api.Unfinished{Name: name, Why: why, Next: next})
 	}

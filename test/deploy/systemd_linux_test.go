@@ -162,11 +162,11 @@ func (h host) restore() {
 
 	h.onNode(h.readBlocks(page, "systemctl disable") + `rm -r /etc/credstore.encrypted/* \
 		/etc/systemd/system/sealmq.service.d /var/lib/sealmq-renew/cluster /etc/sealmq-{verify,report}`)
-	const variables = "export $(cat verify.env); DESTINATION='s3://backups/mq?endpoint=s3.example.com'\n"
+	const variables = "export $(cat verify.env); CODE=\n"
 	h.onCA(variables + "unset SEALMQ_CONTEXT\n" + h.readBlocks(page, "backup restore", "node install", "backup open"))
 	h.checkMail()
-	h.onCA(variables + "SEALMQ_CONTEXT=~/prod/context.toml\n" + h.readBlocks(page, "clock confirm", "org adopt",
-		"org adopt --yes", "backup init", "sealmq block", "job install", "sealmq doctor"))
+	h.onCA(variables + "SEALMQ_CONTEXT=~/prod/context.toml\n" + h.readBlocks(page, "backup finish", "clock confirm",
+		"--confirm", "sealmq-renew/cluster"))
 	h.expect(h.onNode("grep root_key /etc/sealmq/config.toml; find /etc/sealmq /var/lib/sealmq -name root.key"),
 		`^root_key = "cred:sealmq-root"\n$`)
 }

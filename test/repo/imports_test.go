@@ -118,14 +118,18 @@ var arrows = map[string][]string{
 	"cmd/internal/command/node":       {"cmd/internal/cli"},
 	"cmd/internal/command/outbox":     {"cmd/internal/cli", "outbox"},
 	"cmd/internal/command/sidecar":    {"cmd/internal/cli", "cmd/internal/program", "sidecar"},
-	"cmd/internal/install":            {"manage/nodeconfig", "manage/provision"},
-	"cmd/internal/kubectl":            {"manage/fail", "manage/local"},
-	"cmd/internal/program":            {"manage/fail"},
+	"cmd/internal/command/finish": {
+		"cmd/internal/command/access", "cmd/internal/command/backup", "cmd/internal/command/cluster",
+	},
+	"cmd/internal/install": {"manage/nodeconfig", "manage/provision"},
+	"cmd/internal/kubectl": {"manage/fail", "manage/local"},
+	"cmd/internal/program": {"manage/fail"},
 	"cmd/sealmq": {
 		"cmd/internal/command/access", "cmd/internal/command/backup", "cmd/internal/command/bench",
 		"cmd/internal/command/cluster", "cmd/internal/command/console", "cmd/internal/command/dev",
 		"cmd/internal/command/kubernetes", "cmd/internal/command/mailbox", "cmd/internal/command/message",
 		"cmd/internal/command/node", "cmd/internal/command/outbox", "cmd/internal/command/sidecar",
+		"cmd/internal/command/finish",
 	},
 	"cmd/sealmq-web": {"web"},
 

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"fmt"
 	"os"
+	"os/user"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -24,8 +25,8 @@ import (
 // Jobs are the names of the routine jobs. The package has a user, a service and a timer sealmq-NAME for each.
 var Jobs = []string{"verify", "prune", "renew", "report"}
 
-// renewTree is where the unit sealmq-renew expects the directory of the cluster.
-const renewTree = "/var/lib/sealmq-renew/cluster"
+// RenewTree is where the unit sealmq-renew expects the directory of the cluster.
+const RenewTree = "/var/lib/sealmq-renew/cluster"
 
 // Job installs a routine job.
 type Job struct {
@@ -50,11 +51,8 @@ func (j *Job) Install() (err error) {
 	if err := checkRanges(j.Allow); err != nil {
 		return err
 	}
-	if j.user, err = findAccount(j.unit()); err != nil {
+	if err := j.CheckHost(); err != nil {
 		return err
-	}
-	if exists(filepath.Join(nodeConfigDir, bundle.ConfigFile)) {
-		return fail.Usage("this is the host of a node, which must not have the credentials of a job")
 	}
 	switch j.Name {
 	case "verify":
@@ -76,6 +74,50 @@ func (j *Job) Install() (err error) {
 		return err
 	}
 	return controlUnit(j.unit(), "start "+j.unit()+".service", "enable --now "+j.unit()+".timer")
+}
+
+// CheckHost returns an error unless this process can install the job on this host.
+func (j *Job) CheckHost() (err error) {
+	if j.user, err = findAccount(j.unit()); err != nil {
+		return err
+	}
+	if exists(filepath.Join(nodeConfigDir, bundle.ConfigFile)) {
+		return fail.Usage("this is the host of a node, which must not have the credentials of a job")
+	}
+	return nil
+}
+
+// HasUser reports whether the package has created the job's user on a host that is no node's.
+func (j *Job) HasUser() bool {
+	_, err := user.Lookup(j.unit())
+	return err == nil && !exists(filepath.Join(nodeConfigDir, bundle.ConfigFile))
+}
+
+// IsInstalled reports whether the job's timer is enabled, and its files belong to j.CA and to the backups of a signer.
+func (j *Job) IsInstalled(signer string) bool {
+	if !exists(filepath.Join("/etc/systemd/system/timers.target.wants", j.unit()+".timer")) {
+		return false
+	}
+	switch j.Name {
+	case "prune":
+		variables, _ := ReadVariables(j.path("env"))
+		return signer != "" && string(variables["SIGNER"]) == signer
+	case "renew":
+		return j.checkTree() == nil
+	}
+	return exists(j.path(provision.ClientKeyFile)) && j.checkKeys() == nil
+}
+
+// FindObstacle returns the directory in which the job has the keys of an earlier installation, which did not come from
+// j.CA. It returns "" if there is none.
+func (j *Job) FindObstacle() string {
+	switch {
+	case j.Name == "renew" && exists(RenewTree) && j.checkTree() != nil && !isCopyOf(RenewTree, tree.OfCA(j.CA)):
+		return RenewTree
+	case j.checkKeys() != nil:
+		return j.path("")
+	}
+	return ""
 }
 
 // ListWarnings returns what is unsafe about the backup jobs on this host, if j is one of them.
@@ -102,17 +144,28 @@ func (j *Job) shareFile(name string, mode os.FileMode) error {
 	return cmp.Or(os.Chown(j.path(name), 0, j.user.gid), os.Chmod(j.path(name), mode))
 }
 
-// writeIdentity gives the job a context, and a copy of the identity with its name.
-func (j *Job) writeIdentity(role pki.Role) error {
+// keyFiles are the files with the private keys of an identity.
+var keyFiles = []string{provision.IdentityFile, provision.ClientKeyFile}
+
+// checkKeys returns an error if the job has other keys than the identity with its name.
+func (j *Job) checkKeys() error {
 	dir := tree.IdentityDir(tree.OfCA(j.CA), j.Name)
-	keys := []string{provision.IdentityFile, provision.ClientKeyFile}
-	for _, name := range keys {
+	for _, name := range keyFiles {
 		own, _ := os.ReadFile(filepath.Join(dir, name))
 		if installed, err := os.ReadFile(j.path(name)); err == nil && !bytes.Equal(installed, own) {
 			return fail.Exists(fmt.Sprintf("%s is not the key in %s", j.path(name), dir),
 				"to keep the job's identity, as after a restore, copy "+j.path("")+" to "+dir+". To give it a new "+
 					"one, move the first directory aside")
 		}
+	}
+	return nil
+}
+
+// writeIdentity gives the job a context, and a copy of the identity with its name.
+func (j *Job) writeIdentity(role pki.Role) error {
+	dir := tree.IdentityDir(tree.OfCA(j.CA), j.Name)
+	if err := j.checkKeys(); err != nil {
+		return err
 	}
 	if err := j.ensureIdentity(dir, role); err != nil {
 		return err
@@ -121,7 +174,7 @@ func (j *Job) writeIdentity(role pki.Role) error {
 		tree.TrustFile("", pki.Client):   pki.CertFile(j.CA, pki.Client),
 		tree.TrustFile("", pki.Operator): pki.CertFile(j.CA, pki.Operator),
 	}
-	for _, name := range append(keys, "client.crt") {
+	for _, name := range append([]string{"client.crt"}, keyFiles...) {
 		sources[name] = filepath.Join(dir, name)
 	}
 	for name, source := range sources {
@@ -192,8 +245,8 @@ func (j *Job) checkTree() error {
 	if err != nil {
 		return ca.NoAuthority(j.CA, pki.Service, err)
 	}
-	if used, err := os.Stat(pki.KeyFile(tree.CADir(renewTree), pki.Client)); err != nil || !os.SameFile(given, used) {
-		return fail.WithHint(fail.Usage("the job can use only the CAs in %s", renewTree),
+	if used, err := os.Stat(pki.KeyFile(tree.CADir(RenewTree), pki.Client)); err != nil || !os.SameFile(given, used) {
+		return fail.WithHint(fail.Usage("the job can use only the CAs in %s", RenewTree),
 			"move %s there, and use its context", tree.OfCA(j.CA))
 	}
 	return nil

@@ -35,7 +35,7 @@ func TestProductionPage(t *testing.T) {
 	}
 	s := newSite(t)
 	commands := s.readCommands("deploy.md")
-	if n := len(regexp.MustCompile(`\n|;|&&|\||\$\(`).FindAllString(commands, -1)); n > 25 {
+	if n := countCommands(commands); n > 25 {
 		t.Errorf("the page has %d commands", n)
 	}
 	s.run("ca", "set -x\n"+commands, `(?m)^order 17`)
@@ -158,6 +158,11 @@ func (s site) readCommands(page string) (commands string) {
 		commands += strings.ReplaceAll(block[1], "\\\n", "")
 	}
 	return commands
+}
+
+// countCommands returns the number of commands in the result of readCommands.
+func countCommands(script string) int {
+	return len(regexp.MustCompile(`\n|;|&&|\||\$\(`).FindAllString(script, -1))
 }
 
 func (s site) shell(script string) {

@@ -18,9 +18,12 @@ func (s site) restoreCluster() {
 	}
 	s.shell(`mv /mnt/ca/mnt/home /mnt/safe; for host in ca 10.0.0.1 10.0.0.3; do new-host $host; done
 		cp -p /mnt/safe/* /mnt/ca/mnt/home`)
-	s.run("ca", "set -x; export $(cat verify.env); DESTINATION='s3://backups/mq?endpoint=s3.example.com'\n"+
-		s.Find(commands, `(?s)(sealmq backup restore.*?job install renew)`)+
-		"\nsealmq --context billing.creds recv billing.orders", `(?m)^order 18`)
+	if n := countCommands(s.Find(commands, `(?s)(sealmq backup finish.*)sealmq backup prune`)); n > 4 {
+		s.Errorf("steps 5 to 7 have %d commands", n)
+	}
+	s.run("ca", "set -x; export $(cat verify.env); CODE=\n"+
+		s.Find(commands, `(?s)(sealmq backup restore.*?)sealmq backup prune`)+
+		"sealmq --context billing.creds recv billing.orders", `(?sm)^the restore is finished.*^order 18`)
 	s.checkInstalled("10.0.0.1")
 	s.checkInstalled("10.0.0.2")
 }

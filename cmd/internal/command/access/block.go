@@ -12,6 +12,7 @@ import (
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/manage/ops"
 )
 
 const blockHelp = `Revokes the access of a service immediately on all nodes, regardless of its grants and
@@ -50,8 +51,26 @@ func NewBlockCommand(a *cli.App) *cobra.Command {
 
 // block blocks a principal, and calls show with the result. caDir is the value of --ca, if the command has that flag.
 func block(ctx context.Context, a *cli.App, c *client.Client, name, caDir string, show func(api.Document) error) error {
+	return blockWithPlan(ctx, a, c, name, caDir, a.Access(c).PlanBlock, show)
+}
+
+// BlockFormer is "sealmq block" for a name that the program has chosen. It prints only what goes wrong.
+func BlockFormer(ctx context.Context, a *cli.App, c *client.Client, name string) error {
+	plan := func(ctx context.Context, name string) *ops.Blocking {
+		quiet := a.Access(c)
+		quiet.Say = a.Out.Detail
+		b := quiet.PlanBlock(ctx, name)
+		b.IsNameCertain = true
+		return b
+	}
+	return blockWithPlan(ctx, a, c, name, "", plan, func(api.Document) error { return nil })
+}
+
+// blockWithPlan is block with the function that looks the name up.
+func blockWithPlan(ctx context.Context, a *cli.App, c *client.Client, name, caDir string,
+	plan func(context.Context, string) *ops.Blocking, show func(api.Document) error) error {
 	tryRevokeMissed(ctx, a, c, caDir, name)
-	b := a.Access(c).PlanBlock(ctx, name)
+	b := plan(ctx, name)
 	d, err := b.Run(ctx)
 	if err != nil {
 		return err

@@ -40,15 +40,15 @@ The backup commands use these terms:
   head     the newest backup's number and the ledger's length: 17.4 is backup 17 with 4
            ledger entries. A known head reveals a destination that was rolled back`
 
-// NewCommand returns the command "sealmq backup".
-func NewCommand(a *cli.App) *cobra.Command {
+// NewCommand returns the command "sealmq backup". finish is its subcommand that finishes a restore.
+func NewCommand(a *cli.App, finish *cobra.Command) *cobra.Command {
 	return cli.Group("backup", "Create, verify and restore off-site backups", backupHelp,
 		cli.Group("key", "Generate an operator's backup key", "", newKeyNew(a)),
 		newInit(a), newCreate(a), newSchedule(a), newKit(a),
 		backupRequest(a, "cancel", "Cancel the running backup", (*admin.Client).CancelBackup),
 		newStatus(a),
 		newList(a), newShow(a), newLedger(a), newVerify(a), newDrill(a), newRestore(a),
-		newOpen(a), newDismiss(a), newExport(a), newPrune(a))
+		newOpen(a), finish, newDismiss(a), newExport(a), newPrune(a))
 }
 
 // backupRequest returns a command that makes one request, and prints how backups stand after it.
@@ -119,23 +119,8 @@ func newInit(a *cli.App) *cobra.Command {
 	c := backupRequest(a, "init --to DESTINATION --recipient A --recipient B",
 		"Configure the backup destination and recipients",
 		func(c *admin.Client, ctx context.Context) (*client.Backups, error) {
-			if len(recipients) == 0 {
-				if b, err := c.Backups(ctx); err != nil {
-					return nil, err
-				} else if len(b.Recipients) == 0 {
-					return nil,
-						fail.WithHint(fail.Usage("missing --recipient: backups require at least two recipients"),
-							"each operator generates a key with \"sealmq backup key new FILE\" and gives you FILE.pub")
-				}
-			}
-			b, err := c.InitBackups(ctx, to, recipients)
+			b, err := Init(ctx, c, to, recipients)
 			scheduled = err == nil && b.Schedule.Every > 0
-			if err != nil && strings.Contains(err.Error(), "cannot use the destination") {
-				err = fail.Advise(err, "%s", doctor.DestinationAdvice(err.Error()))
-			} else if err == nil && len(b.Nodes) == 0 {
-				b.Notes = append(b.Notes,
-					"Only one node was tested, because the control group's leader runs an older version.")
-			}
 			return b, err
 		})
 	c.Long = initHelp
@@ -162,6 +147,25 @@ func newInit(a *cli.App) *cobra.Command {
 	return c
 }
 
+// Init sets the destination of the backups. Without recipients, it keeps those that the cluster has.
+func Init(ctx context.Context, c *admin.Client, to string, recipients []string) (*client.Backups, error) {
+	if len(recipients) == 0 {
+		if b, err := c.Backups(ctx); err != nil {
+			return nil, err
+		} else if len(b.Recipients) == 0 {
+			return nil, fail.WithHint(fail.Usage("missing --recipient: backups require at least two recipients"),
+				"each operator generates a key with \"sealmq backup key new FILE\" and gives you FILE.pub")
+		}
+	}
+	b, err := c.InitBackups(ctx, to, recipients)
+	if err != nil && strings.Contains(err.Error(), "cannot use the destination") {
+		err = fail.Advise(err, "%s", doctor.DestinationAdvice(err.Error()))
+	} else if err == nil && len(b.Nodes) == 0 {
+		b.Notes = append(b.Notes, "Only one node was tested, because the control group's leader runs an older version.")
+	}
+	return b, err
+}
+
 const createHelp = `Creates a backup of everything stored so far, and waits for it to finish. A node that
 leads as few groups as possible writes the backup while the cluster keeps serving
 clients. If that node fails, another node resumes the backup. Ctrl-C only stops waiting;
@@ -182,7 +186,7 @@ func newCreate(a *cli.App) *cobra.Command {
 				return err
 			}
 			return a.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				return create(ctx, a, c, o, lost)
+				return Create(ctx, a, c, o, lost, a.Out.Document)
 			})
 		},
 	}
@@ -193,7 +197,9 @@ func newCreate(a *cli.App) *cobra.Command {
 	return c
 }
 
-func create(ctx context.Context, a *cli.App, c *client.Client, o client.BackupOptions, lost []int) (err error) {
+// Create waits for a new backup, and calls show with the result. lost has the mail groups that have no copy left.
+func Create(ctx context.Context, a *cli.App, c *client.Client, o client.BackupOptions, lost []int,
+	show func(api.Document) error) (err error) {
 	began, shown := time.Now(), time.Time{}
 	o.Progress = func(run client.BackupRun) {
 		if time.Since(shown) >= progressEvery {
@@ -221,7 +227,7 @@ func create(ctx context.Context, a *cli.App, c *client.Client, o client.BackupOp
 	}
 	made := api.BackupMade{Kind: "BackupMade", BackupSummary: *api.BackupSummaryOf(b.Newest, began),
 		Head: api.BackupHead(b).String(), TookMS: api.Millis(time.Since(began)), Inexact: b.Inexact}
-	if err := a.Out.Document(made); err != nil || made.Lost == 0 {
+	if err := show(made); err != nil || made.Lost == 0 {
 		return err
 	}
 	return &fail.Error{
@@ -257,7 +263,7 @@ that was revoked shortly before the old cluster was lost may have been restored.
 it again with "sealmq grant rm" and "sealmq block".
 
 With --yes, the command waits up to --timeout until a majority of the nodes has all the
-restored data, and then opens the cluster to clients.`
+restored data, and then opens the cluster to clients. Run "sealmq backup finish" next.`
 
 func newOpen(a *cli.App) *cobra.Command {
 	return &cobra.Command{

@@ -78,7 +78,7 @@ const restoreHelp = `Restores a backup (default: the newest) for disaster recove
 files of a cluster in DIR, as "sealmq init" does for a new cluster. The number, names
 and addresses of the nodes may differ from the old cluster. The first node gets the
 data, and the others copy it when they start. Start the nodes, then run
-"sealmq backup open".
+"sealmq backup open" and "sealmq backup finish".
 
 Messages that were acknowledged after the backup are redelivered. Messages that were
 sent after the backup are lost. Erasures and all losses of access stay in

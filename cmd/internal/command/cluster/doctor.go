@@ -109,6 +109,15 @@ func (e *examination) run(ctx context.Context) error {
 	return nil
 }
 
+// Diagnose returns the result of "sealmq doctor" without flags.
+func Diagnose(ctx context.Context, a *cli.App) (api.Diagnosis, error) {
+	facts := doctor.NewFacts()
+	if err := (&examination{App: a}).lookAtCluster(ctx, facts); err != nil {
+		return api.Diagnosis{}, err
+	}
+	return api.DiagnosisOf(doctor.Diagnose(facts)), nil
+}
+
 // lookAtCluster adds the files of the context, and what the cluster says. It fails only if it was asked wrongly, or
 // interrupted.
 func (e *examination) lookAtCluster(ctx context.Context, f *doctor.Facts) error {

@@ -44,22 +44,30 @@ func NewJobCommand(a *cli.App) *cobra.Command {
 		if j.Environment, err = install.ReadEnvironment(environment); err != nil {
 			return err
 		}
-		if j.Context, err = a.LoadContext(); err != nil {
+		if err := InstallJob(cmd.Context(), a, &j); err != nil {
 			return err
-		}
-		if j.CA, err = a.CADir(""); err != nil {
-			return err
-		}
-		j.FindBackups = func() (string, string, error) { return findBackups(cmd.Context(), a) }
-		if err := j.Install(); err != nil {
-			return err
-		}
-		for _, warning := range j.ListWarnings() {
-			a.Out.Line("warning: " + warning)
 		}
 		return a.Out.Document(api.DoneOf("installed", "sealmq-"+j.Name+".timer"))
 	}
 	return cli.Group("job", "Install the timers for backups, renewals and reports", "", c)
+}
+
+// InstallJob installs a job for the cluster of this invocation, and prints the warnings about it.
+func InstallJob(ctx context.Context, a *cli.App, j *install.Job) (err error) {
+	if j.Context, err = a.LoadContext(); err != nil {
+		return err
+	}
+	if j.CA, err = a.CADir(""); err != nil {
+		return err
+	}
+	j.FindBackups = func() (string, string, error) { return findBackups(ctx, a) }
+	if err := j.Install(); err != nil {
+		return err
+	}
+	for _, warning := range j.ListWarnings() {
+		a.Out.Line("warning: " + warning)
+	}
+	return nil
 }
 
 func findBackups(ctx context.Context, a *cli.App) (destination, signer string, err error) {
