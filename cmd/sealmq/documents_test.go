@@ -277,7 +277,7 @@ func sampleDocuments() []api.Document {
 		}, Names: []api.Statement{{Name: "shop", Owns: "shop.>", ExpiresAt: at}}, History: []api.Statement{},
 			Certificates: []api.DoubtedCertificate{{Name: "operator/eve", Issued: at, Why: "it is new", File: "a.crt"}},
 			Code:         "0a-0b", RehearsalSigns: []string{}, Next: "sealmq backup finish --yes",
-			Clocks: api.ClocksOf(&client.Status{TimeHeld: time.Hour, ClockAhead: time.Minute, Nodes: []client.NodeStatus{
+			Clocks: api.ClocksOf(&client.Status{TimeHeld: time.Hour, ClockAhead: 60e9, Nodes: []client.NodeStatus{
 				{Node: "n1", Info: &wire.NodeInfo{}}, {Node: "n2", Info: &wire.NodeInfo{AheadMillis: 600_000}},
 				{Node: "n3"},
 			}}, time.Time(at)), Doctor: &api.Diagnosis{Kind: "Diagnosis", Items: []api.Finding{}}},

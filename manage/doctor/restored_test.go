@@ -21,7 +21,7 @@ func TestRestoreIsUnfinishedUntilItIsDone(t *testing.T) {
 		says     string
 	}{
 		{func() {}, 2, "init --to DESTINATION --recipient A"},
-		{func() { b.Recipients = []string{"a", "b"} }, 2, "init --to DESTINATION\n"},
+		{func() { b.Recipients = []string{"a", "b"} }, 2, "sealmq backup finish"},
 		{func() { b.Signer = "0a" }, 2, "sealmq backup schedule"},
 		{func() { b.Schedule.Every = time.Hour }, 1, "not set up on n1, n2, n3."},
 		{has(0), 1, "not set up on n2, n3."},

@@ -31,7 +31,10 @@ func (f *finisher) findCertificateGaps(ctx context.Context) (gaps certificateGap
 	all := register.All()
 	for _, der := range reported {
 		c, err := pki.ParseCertificateDER(der)
-		if err == nil && c.Name.Role != pki.Person && register.ForKey(c) == nil && register.Check(c) == nil {
+		if err != nil || c.Name.Role == pki.Node || c.Name.Role == pki.Person { // The register learns none of these.
+			continue
+		}
+		if register.ForKey(c) == nil && register.Check(c) == nil {
 			all = append(all, &ca.Certificate{Certificate: c, Found: true})
 			gaps.unfetched++
 		}
