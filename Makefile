@@ -403,23 +403,48 @@ COMPARE = cd bench/peers && $(GO) run . compare
 NATS = --peers nats-r3-default,nats-r3-sync
 USUAL_PEERS = --peers nats-r3-default,rabbitmq-quorum-3
 CLOUD = --round-trip 1ms --fsync-delay 2ms
+# A new result would make the next binary dirty, so results wait in bin until bench-figures takes them.
+RESULTS = $(CURDIR)/bin/results
+MEASURE = $(COMPARE) --duration 2s --out $(RESULTS)
 README_PEERS = --peers nats-r3-sync,nats-r3-default,rabbitmq-quorum-3,redis-streams
-bench-peers: build ## the same load on SealMQ and other brokers by turns, for about 10 minutes a round; PEERS='--rounds 3' instead of five
+PUBLISHED = bench-throughput bench-latency bench-keys bench-cloud bench-groups bench-jobs bench-calls
+bench-peers: build ## all comparisons with other brokers, for about 15 minutes a round; PEERS='--rounds 3' instead of five
 	$(COMPARE) --out $(CURDIR)/bin/peers-backlog.json $(PEERS) $(USUAL_PEERS) --workloads drain,drain-priorities --mailboxes 1
 	$(COMPARE) --out $(CURDIR)/bin/peers-sizes.json $(PEERS) $(USUAL_PEERS) --workloads e2e --sizes 128,65536
 	$(COMPARE) --out $(CURDIR)/bin/peers-receiver.json $(PEERS) --peers nats-r3-default --workloads e2e --sizes 16384 --mailboxes 1 $(CLOUD)
 	$(COMPARE) --out $(CURDIR)/bin/peers-patterns.json $(PEERS) $(NATS) --workloads patterns --mailboxes 1000
-	$(COMPARE) --out $(CURDIR)/bin/peers-single.json $(PEERS) $(NATS) --workloads single
-	$(COMPARE) --out $(CURDIR)/bin/peers-cloud.json $(PEERS) $(NATS) --workloads single $(CLOUD)
 	@$(MAKE) --no-print-directory -o build bench-readme
 
-bench-topics: build ## the part of bench-peers that compares Publish, Fanout, a Sender for each subscriber and NATS, for about a minute a round
+bench-topics: build ## compare Publish, Fanout, a Sender for each subscriber and NATS, for about a minute a round
 	$(COMPARE) --out $(CURDIR)/bin/peers-topics.json $(PEERS) --peers nats-r3-default --workloads topics
 
-bench-readme: build ## the part of bench-peers with the README's table and the calls of services, for about 5 minutes a round
-	$(COMPARE) --out ../results/calls.json $(PEERS) --peers nats-r3-default --workloads calls
-	$(COMPARE) --out ../results/peers.json $(PEERS) $(README_PEERS) --workloads topic-10,e2e,latency,send
-	$(COMPARE) --out ../results/no-broker.json $(PEERS) --peers no-broker --workloads latency,send
+bench-readme: build ## the part of bench-peers with all figures of the README and the manual, for about 10 minutes a round
+	@$(MAKE) --no-print-directory -j1 -o build $(PUBLISHED) bench-figures
+
+bench-throughput: build ## the part of bench-readme with the rates of NATS, RabbitMQ and Redis
+	$(MEASURE)/peers.json $(README_PEERS) --workloads topic-10,e2e,send $(PEERS)
+
+bench-latency: build ## the part with a minute of latency in each round, and one sender, on clusters that e2e has warmed
+	$(MEASURE)/latency.json $(NATS) --workloads e2e,latency,single --latency-duration 1m $(PEERS)
+
+bench-keys: build ## the part with ordering keys, from end to end and in a backlog
+	$(MEASURE)/keys.json --peers nats-r3-default --workloads e2e,e2e-keys,drain,drain-keys $(PEERS)
+
+bench-cloud: build ## the part with a cloud's disk and network
+	$(MEASURE)/cloud.json $(NATS) --workloads e2e,single $(CLOUD) $(PEERS)
+
+bench-groups: build ## the part that compares one mail group with four
+	$(MEASURE)/groups.json --peers sealmq-one-group --workloads topic-10,e2e,latency,latency-200 --latency-duration 4s $(PEERS)
+
+bench-jobs: build ## the part that compares the outbox and the inbox with River; needs PostgreSQL
+	$(MEASURE)/jobs.json --peers river --workloads jobs --sizes 256 --duration 3s $(PEERS)
+
+bench-calls: build ## the part with the calls of services, and no-broker
+	$(MEASURE)/calls.json --peers nats-r3-default --workloads calls $(PEERS)
+	$(MEASURE)/no-broker.json --peers no-broker --workloads send $(PEERS)
+
+bench-figures: ## copy the results of those parts to bench/results, and write their charts and tables
+	cp $(RESULTS)/*.json bench/results
 	cd bench/peers && $(GO) run . plot --out ../results ../results/peers.json
 	$(GO) test ./bench -run Figures -update
 
@@ -480,5 +505,5 @@ fuzz: ## every fuzz target for ten seconds on one CPU; FUZZTIME= for another tim
 	  xargs -n 2 -P "$$(getconf _NPROCESSORS_ONLN)" sh -c \
 	  '$(GO) test -vet=off -run "^$$" -fuzz "^$$1$$" -fuzztime $(FUZZTIME) -parallel 1 "$$0" || { echo "$$1 has failed" >&2; exit 1; }'
 
-.PHONY: help ci release-check lint lint-tools lint-js-tools lint-shell lint-python lint-js lint-go rekeys test-repo build packages test-packages vulns demo test test-race test-full test-tools test-outbox test-postgres test-pipeline pipeline-tools test-js python-tools python-package test-python test-guides test-pip test-frameworks test-django test-django-versions bench-python conformance lies lies-planted interop interop-python test-celery test-java docs chart test-deploy browser check promises claims bench bench-peers bench-topics bench-readme generate prove prove-sample sim sim-years sim-exact sim-planted stores vault soak fuzz
+.PHONY: help ci release-check lint lint-tools lint-js-tools lint-shell lint-python lint-js lint-go rekeys test-repo build packages test-packages vulns demo test test-race test-full test-tools test-outbox test-postgres test-pipeline pipeline-tools test-js python-tools python-package test-python test-guides test-pip test-frameworks test-django test-django-versions bench-python conformance lies lies-planted interop interop-python test-celery test-java docs chart test-deploy browser check promises claims bench bench-peers bench-topics bench-readme $(PUBLISHED) bench-figures generate prove prove-sample sim sim-years sim-exact sim-planted stores vault soak fuzz
 .DEFAULT_GOAL := help

@@ -275,6 +275,8 @@ type Options struct {
 	// HungDisks and SlowDisks are like Kills. They need DelayDisk, which comes from [Delays.ControlDisks].
 	HungDisks, SlowDisks int
 	DelayDisk            func(pid int, by time.Duration) error
+
+	drainKeys int // how many ordering keys the messages of a drain have
 }
 
 // Flags has the methods of a flag set that Define needs. Flag sets of the standard library and of cobra have them.

@@ -58,8 +58,10 @@ const (
 	ViaSidecar Route = "-sidecar"
 )
 
-// PeerWorkload returns the workload that another broker runs beside one of SealMQ. Its publish stands for all routes.
+// PeerWorkload returns the workload that another broker runs beside one of SealMQ. Its publish stands for all routes,
+// and its plain messages stand for those with ordering keys.
 func PeerWorkload(name string) string {
+	name = strings.TrimSuffix(name, withKeys)
 	for _, route := range []Route{ViaFanout, ViaSenders, ViaSidecar} {
 		name = strings.TrimSuffix(name, string(route))
 	}

@@ -49,6 +49,9 @@ func drainOnce(
 ) error {
 	l, ctx := newLoad(ctx, o, 1, int(o.Backlog/int64(o.Size*o.Senders)), true, false)
 	defer l.fail(nil)
+	if o.drainKeys > 0 {
+		l.order = newOrder(o.drainKeys, o.Senders)
+	}
 	if number == 0 {
 		if err := l.touch(ctx, senders); err != nil {
 			return err

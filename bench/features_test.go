@@ -24,6 +24,10 @@ func (f *fakeOrdered) Sender(context.Context) (Sender, error) {
 	return orderedSender{fakeSender{&f.fake}, f}, nil
 }
 
+func (f *fakeOrdered) Receiver(ctx context.Context, mailbox int) (Receiver, error) {
+	return f.OrderedReceiver(ctx, mailbox)
+}
+
 func (f *fakeOrdered) OrderedReceiver(ctx context.Context, mailbox int) (Receiver, error) {
 	r, err := f.fake.Receiver(ctx, mailbox)
 	if f.reverse {
@@ -80,5 +84,14 @@ func TestOrderingKeysAreUsedEvenly(t *testing.T) {
 	}
 	if least, most := slices.Min(uses), slices.Max(uses); least < 130 || most > 270 {
 		t.Errorf("keys were used %d to %d times, and the mean is 200", least, most)
+	}
+}
+
+func TestBacklogWithKeysMustArriveInOrder(t *testing.T) {
+	o := Options{Size: 64, Senders: 1, InFlight: 500, Backlog: 64 * customers, Duration: time.Second, Runs: 1}
+	for reverse, want := range map[bool]error{false: nil, true: errOrder} {
+		if _, err := drainWithKeys(t.Context(), &fakeOrdered{reverse: reverse}, o); !errors.Is(err, want) {
+			t.Errorf("got %v, want %v", err, want)
+		}
 	}
 }

@@ -16,6 +16,8 @@ type Versus struct {
 	Missing []Missing   `json:"missing,omitempty"`
 	// Setup describes SealMQ's cluster and services. Without it, they were those of `sealmq bench`.
 	Setup string `json:"setup,omitempty"`
+	// Unpinned is true if no process was pinned to a CPU. Without it, those of SealMQ and of some peers were.
+	Unpinned bool `json:"unpinned,omitempty"`
 	// Within compares workloads on SealMQ with each other. The peer of such a row is the other workload.
 	Within []VersusRow `json:"within,omitempty"`
 	// RoundTripUS and FsyncDelayUS are the [Delays] that were added.
@@ -36,6 +38,8 @@ type VersusRow struct {
 	RatioMin     float64 `json:"ratio_min"`
 	RatioMax     float64 `json:"ratio_max"`
 	Rounds       int     `json:"rounds"`
+	// DurationS is the length of each measurement, unless that ends with its backlog.
+	DurationS float64 `json:"duration_s,omitempty"`
 	// ByRound has the figures of each round, in the order in which the rounds ran.
 	ByRound []RoundFigures `json:"by_round,omitempty"`
 }
@@ -47,6 +51,9 @@ type RoundFigures struct {
 	Ratio         float64 `json:"ratio"`
 	OursLatencyUS Latency `json:"ours_latency_us"`
 	PeerLatencyUS Latency `json:"peer_latency_us"`
+	// OursCPUUS and PeerCPUUS are the CPU time of all servers for a message, without that of a database.
+	OursCPUUS float64 `json:"ours_cpu_us,omitempty"`
+	PeerCPUUS float64 `json:"peer_cpu_us,omitempty"`
 }
 
 // medianRound returns the round with the median ratio, whose figures therefore match that ratio. Of two such rounds, it
@@ -87,9 +94,9 @@ type Round struct{ Ours, Peer *Report }
 // NewVersusRow makes a row of all rounds of one load.
 func NewVersusRow(workload, peer, settings string, rounds []Round) VersusRow {
 	switch workload {
-	case "latency":
+	case "latency", lowRate:
 		workload += "_p99"
-	case "single":
+	case "single", "job-latency", "job-latency-5ms":
 		workload += "_p50"
 	}
 	row := VersusRow{Workload: workload, Peer: peer, PeerSettings: settings, Rounds: len(rounds)}
@@ -111,7 +118,12 @@ func NewVersusRow(workload, peer, settings string, rounds []Round) VersusRow {
 	for _, r := range rounds {
 		row.Size, row.Mailboxes = r.Ours.Settings.Size, r.Ours.Settings.Mailboxes
 		f := RoundFigures{Ours: figure(r.Ours), Peer: figure(r.Peer)}
-		f.OursLatencyUS, f.PeerLatencyUS = r.Ours.lastLatency(), r.Peer.lastLatency()
+		own, other := r.Ours.lastRun(), r.Peer.lastRun()
+		f.OursLatencyUS, f.PeerLatencyUS = own.LatencyUS, other.LatencyUS
+		f.OursCPUUS, f.PeerCPUUS = own.NodesCPUPerMillion, other.NodesCPUPerMillion
+		if !strings.HasPrefix(workload, "drain") {
+			row.DurationS = r.Ours.Settings.DurationS
+		}
 		f.Ratio = f.Ours / f.Peer
 		if row.isLatency() {
 			f.Ratio = f.Peer / f.Ours
@@ -124,12 +136,12 @@ func NewVersusRow(workload, peer, settings string, rounds []Round) VersusRow {
 	return row
 }
 
-// lastLatency returns the latency of the last run, which is the only one in a comparison.
-func (r *Report) lastLatency() Latency {
+// lastRun returns the last run, which is the only one in a comparison.
+func (r *Report) lastRun() Run {
 	if len(r.Runs) == 0 {
-		return Latency{}
+		return Run{}
 	}
-	return r.Runs[len(r.Runs)-1].LatencyUS
+	return r.Runs[len(r.Runs)-1]
 }
 
 // NewWithinRows makes a row for the rates of two workloads on SealMQ, and one for their p99.
@@ -186,6 +198,16 @@ var workloadNames = map[string]string{
 	"latency_p99":   "99th percentile of latency at a fixed rate, ms",
 	"single_p50":    "median latency of one sender that waits, ms",
 
+	"e2e-keys":            "sent, received and acknowledged a second, with ordering keys",
+	"e2e-keys_p99":        "p99 from end to end with ordering keys, ms",
+	"drain-keys":          "drained from a backlog with ordering keys a second",
+	"drain-keys_p99":      "p99 from a request to the ack in a backlog with ordering keys, ms",
+	lowRate + "_p99":      "99th percentile of latency at 200 sends a second, ms",
+	"job-rate":            "jobs that take effect a second",
+	"job-rate-5ms":        "jobs that take effect a second, with a poll of 5 ms",
+	"job-latency_p50":     "median time until a job takes effect, ms",
+	"job-latency-5ms_p50": "median time until a job takes effect, with a poll of 5 ms, ms",
+
 	"send-16":              "`Send` from 16 goroutines",
 	"send-128":             "`Send` from 128 goroutines",
 	"receive-16":           "`Receive` of one and `Ack`, from 16 goroutines",
@@ -212,8 +234,8 @@ func (v *Versus) Markdown() string {
 	var b strings.Builder
 	rows := slices.Concat(v.Rows, v.Within)
 	order := []string{"send", "e2e", "patterns", "drain", DrainPriorities, "latency_p99", "single_p50"}
-	for _, w := range CallWorkloads() {
-		order = append(order, w.Name, w.Name+"_p99")
+	for _, w := range slices.Concat(VariantWorkloads(), CallWorkloads(), JobWorkloads()) {
+		order = append(order, w.Name, w.Name+"_p50", w.Name+"_p99")
 	}
 	slices.SortStableFunc(rows, func(a, b VersusRow) int {
 		return cmp.Or(cmp.Compare(slices.Index(order, a.Workload), slices.Index(order, b.Workload)),

@@ -34,6 +34,8 @@ type comparison struct {
 	backlog   int64
 	delays    bench.Delays
 
+	latencyDuration time.Duration // 0 for duration
+
 	rows    map[row][]bench.Round
 	order   []row
 	missing []bench.Missing
@@ -45,6 +47,7 @@ var baselines = map[string][]string{
 	"topic-10": {"topic-10-senders"}, "topic-10-fanout": {"topic-10-senders"},
 	"topic-1": {"topic-1-senders", "send-16"}, "topic-1-fanout": {"topic-1-senders"},
 	"topic-10-sidecar": {"topic-10-senders"}, "request-shared": {"request-separate"},
+	"e2e-keys": {"e2e"}, "drain-keys": {"drain"},
 }
 
 // row identifies one row of the result. Its peer is a broker, or one of the workload's baselines.
@@ -58,19 +61,21 @@ func compare(ctx context.Context, args []string) error {
 	var all, brokers []string
 	for _, p := range peers {
 		all = append(all, p.name)
-		if !p.noBroker {
+		if !p.ifNamed {
 			brokers = append(brokers, p.name)
 		}
 	}
 	f := flag.NewFlagSet("compare", flag.ContinueOnError)
 	f.StringVar(&c.sealmq, "sealmq", defaultSealMQ, "path of the sealmq `binary`")
-	names := f.String("peers", strings.Join(brokers, ","), "`names` of the peers, which may include no-broker")
+	names := f.String("peers", strings.Join(brokers, ","),
+		"`names` of the peers, which may include no-broker, river and sealmq-one-group")
 	workloads := f.String("workloads", "e2e,latency,send",
-		"`names` of the workloads, run in this order; sends leave a backlog; calls and topics stand for several")
+		"`names` of the workloads, run in this order; sends leave a backlog; calls, topics and jobs stand for several")
 	sizes := f.String("sizes", "1024", "body sizes in `bytes`")
 	mailboxes := f.String("mailboxes", "4", "`numbers` of mailboxes")
 	f.IntVar(&c.rounds, "rounds", 5, "number of `times` to repeat each measurement")
 	f.DurationVar(&c.duration, "duration", 3*time.Second, "`time` of each measurement")
+	f.DurationVar(&c.latencyDuration, latencyFlag, 0, latencyUsage)
 	f.DurationVar(&c.warmup, "warmup", time.Second, "`time` under load before each measurement")
 	f.Int64Var(&c.backlog, "backlog", defaultBacklog, "total `bytes` of the messages that are stored before a run")
 	c.delays.Define(f)
@@ -90,7 +95,11 @@ func compare(ctx context.Context, args []string) error {
 			return fmt.Errorf("unknown peer %q; the peers are %s", name, strings.Join(all, ", "))
 		}
 	}
-	if _, err := newSession(&sealmqPeer, c.workloads, c.loadFlags(c.workloads, c.sizes[0], 1)); err != nil {
+	flags := c.loadFlags(c.workloads, c.sizes[0], 1)
+	if c.latencyDuration != 0 && !slices.Contains(flags, "--"+latencyFlag) {
+		return fmt.Errorf("--%s does not apply to %s", latencyFlag, strings.Join(c.workloads, " or "))
+	}
+	if _, err := newSession(&sealmqPeer, c.workloads, flags); err != nil {
 		return err
 	}
 	c.sealmq, err = findSealMQ(c.sealmq)
@@ -257,6 +266,9 @@ func (c *comparison) loadFlags(workloads []string, size, mailboxes int) (flags [
 	add("mailboxes", mailboxes)
 	add("inflight", max(min(maxInFlight, maxInFlightBytes/size), 1))
 	add("duration", c.duration)
+	if c.latencyDuration != 0 {
+		add(latencyFlag, c.latencyDuration)
+	}
 	add("warmup", c.warmup)
 	add("backlog", c.backlog)
 	if c.delays.RoundTrip != 0 || c.delays.Fsync != 0 {
@@ -276,9 +288,12 @@ func workloadOn(name, workload string) string {
 
 // command returns the command that runs workloads on a system. The machine is measured only before SealMQ's.
 func (c *comparison) command(name string, workloads []string, size, mailboxes int) []string {
-	own := "--machine=false"
-	if name == ours {
-		own = "--sealmq=" + c.sealmq
+	var own []string
+	if name != ours {
+		own = append(own, "--machine=false")
+	}
+	if findPeer(name).sealmq {
+		own = append(own, "--sealmq="+c.sealmq)
 	}
 	var runs []string
 	for _, workload := range workloads {
@@ -286,8 +301,8 @@ func (c *comparison) command(name string, workloads []string, size, mailboxes in
 			runs = append(runs, run)
 		}
 	}
-	command := []string{c.self, "run", name, strings.Join(runs, ","), own}
-	return append(command, c.loadFlags(workloads, size, mailboxes)...)
+	command := []string{c.self, "run", name, strings.Join(runs, ",")}
+	return slices.Concat(command, own, c.loadFlags(workloads, size, mailboxes))
 }
 
 // miss notes that a row could not be measured. The reason is the line of err that is about its workload, or else all of
@@ -333,7 +348,7 @@ func reportsOf(ctx context.Context, command []string) ([]bench.Report, error) {
 // report writes the result of all rounds.
 func (c *comparison) report() error {
 	v := bench.Versus{Kind: "BenchCompare", Version: c.ours[0].Version, Machine: c.ours[0].Machine, Missing: c.missing}
-	v.Setup = sealmqPeer.settings
+	v.Setup, v.Unpinned = sealmqPeer.settings, true
 	v.Machine.Limits = bench.MedianLimits(c.ours)
 	v.RoundTripUS, v.FsyncDelayUS = c.ours[0].Settings.RoundTripUS, c.ours[0].Settings.FsyncDelayUS
 	for _, l := range c.order {

@@ -13,6 +13,7 @@
 //
 //   - Every broker gets the same bodies from the same load generator. A message counts when the broker's own client
 //     reports it as acknowledged. The peer's settings state whether such a message survives a power cut.
+//   - No process is pinned to a CPU, because the processes of most brokers cannot be shared out evenly.
 //   - Each measurement is preceded by a pause, so that the previous load does not affect it.
 //   - A peer is configured as its documentation recommends for throughput. Of several configurations, the fastest is
 //     used.
@@ -37,18 +38,21 @@ type peer struct {
 	name       string
 	settings   string // for people
 	start      func(context.Context, *servers) (bench.Target, error)
-	placed     bool // its processes are kept on processors, as SealMQ's are, because that makes it faster
+	sealmq     bool // it is SealMQ, and so needs its binary
 	priorities bool // its sender is a bench.PrioritySender
 	calls      bool // it is a bench.CallTarget
 	requests   bool // it is a bench.RequestTarget
-	noBroker   bool // it can only send, and is compared only if it is named
+	jobs       bool // it is a bench.JobTarget
+	onlyJobs   bool // it has no mailboxes
+	noBroker   bool // it can only send
+	ifNamed    bool // it is compared only if --peers names it
 }
 
 var peers = []peer{
 	{name: "nats-r3-sync", settings: "3 servers, fsync before each acknowledgement",
 		start: startNATS(natsOptions{syncAlways: true}), calls: true},
 	{name: "nats-r3-default", settings: "3 servers, fsync every 2 minutes: a power cut loses acknowledged messages",
-		start: startNATS(natsOptions{}), placed: true, calls: true},
+		start: startNATS(natsOptions{}), calls: true},
 	{name: "nats-r3-tls-aes", settings: "3 servers, fsync before each acknowledgement, TLS, encrypted files",
 		start: startNATS(natsOptions{syncAlways: true, sealed: true}), calls: true},
 	{name: "rabbitmq-quorum-1",
@@ -59,8 +63,12 @@ var peers = []peer{
 		start:    startRabbitMQ(3), priorities: true},
 	{name: "redis-streams", settings: "1 server without a replica, fsync before each answer", start: startRedis},
 	{name: "no-broker", settings: "3 processes that seal, write and fsync what comes over TLS, and nothing else",
-		start:  startNoBroker,
-		placed: true, noBroker: true},
+		start: startNoBroker, noBroker: true, ifNamed: true},
+	{name: "sealmq-one-group", settings: "one mail group",
+		start: startSealMQ("--groups", "1"), sealmq: true, priorities: true, calls: true, requests: true, jobs: true,
+		ifNamed: true},
+	{name: "river", settings: "fsync, jobs completed in the handler's transaction",
+		start: startRiver, jobs: true, onlyJobs: true, ifNamed: true},
 }
 
 // findPeer returns the peer with a name, or nil.
@@ -77,6 +85,10 @@ func findPeer(name string) *peer {
 // supports reports whether the peer has the feature that a workload measures.
 func (p *peer) supports(workload string) bool {
 	switch {
+	case strings.HasPrefix(workload, "job-"):
+		return p.jobs
+	case p.onlyJobs:
+		return false
 	case workload == bench.DrainPriorities:
 		return p.priorities
 	case workload != bench.PeerWorkload(workload):

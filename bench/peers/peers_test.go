@@ -3,7 +3,9 @@ package main
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"io"
+	"io/fs"
 	"net"
 	"os"
 	"path/filepath"
@@ -32,13 +34,19 @@ func TestPeers(t *testing.T) {
 	}
 	for _, p := range peers {
 		t.Run(p.name, func(t *testing.T) {
-			s := &servers{dir: t.TempDir(), delays: new(bench.Delays)}
+			s := &servers{dir: t.TempDir(), delays: new(bench.Delays), sealmq: defaultSealMQ}
 			defer s.stop()
 			target, err := p.start(t.Context(), s)
-			if err != nil && strings.Contains(err.Error(), "not installed") {
+			if err != nil && (strings.Contains(err.Error(), "not installed") || errors.Is(err, fs.ErrNotExist)) {
 				t.Skip(err)
 			} else if err != nil {
 				t.Fatal(err)
+			}
+			if p.jobs {
+				t.Run("jobs", func(t *testing.T) { runJobs(t, target) })
+			}
+			if p.onlyJobs {
+				return
 			}
 			first := bench.EndToEnd
 			if p.noBroker {
@@ -60,6 +68,20 @@ func TestPeers(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// runJobs runs the workloads of jobs, which fail unless each job takes effect once.
+func runJobs(t *testing.T, target bench.Target) {
+	for _, w := range bench.JobWorkloads() {
+		o := bench.Options{Size: 128, Rate: w.Rate, Duration: 200 * time.Millisecond, Runs: 1}
+		r, err := w.Run(t.Context(), target, o)
+		if err != nil && strings.Contains(err.Error(), "not installed") {
+			t.Skip(err)
+		}
+		if err != nil || r.Runs[0].Messages == 0 {
+			t.Fatalf("%s: %+v, %v", w.Name, r, err)
+		}
 	}
 }
 
@@ -133,18 +155,38 @@ func TestFlagsReachOnlyTheWorkloadsThatUseThem(t *testing.T) {
 	}
 }
 
+func TestOnlyAFixedRateHasTheDurationOfLatency(t *testing.T) {
+	c := comparison{duration: time.Second, latencyDuration: time.Minute}
+	workloads := []string{"e2e", "latency", "single", "job-latency", "job-rate"}
+	r, err := newSession(&sealmqPeer, workloads, c.loadFlags(workloads, 1024, 4))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i, want := range []time.Duration{time.Second, time.Minute, time.Second, time.Minute, time.Second} {
+		if got := r.loads[i].options.Duration; got != want {
+			t.Errorf("%s lasts for %v, not %v", workloads[i], got, want)
+		}
+	}
+}
+
 func TestWrongArguments(t *testing.T) {
 	for args, want := range map[string]string{
-		"compare stray --rounds 1":              `unexpected argument "stray"`,
-		"compare --workloads nope":              `no workload "nope"`,
-		"compare --workloads drain --backlog 0": "backlog must be above zero",
-		"run nats-r3-sync drain-priorities":     "does not support drain-priorities",
-		"run redis-streams topic-10":            "does not support topic-10",
-		"run nats-r3-sync topic-10-senders":     "does not support topic-10-senders",
-		"run nats-r3-sync request-shared":       "does not support request-shared",
-		"compare --duration -1s":                "duration must be above zero",
-		"run no-broker single --senders 2":      "--senders does not apply to single",
-		"run no-broker send stray --senders 2":  `unexpected argument "stray"`,
+		"compare stray --rounds 1":                       `unexpected argument "stray"`,
+		"compare --workloads nope":                       `no workload "nope"`,
+		"compare --workloads drain --backlog 0":          "backlog must be above zero",
+		"run nats-r3-sync drain-priorities":              "does not support drain-priorities",
+		"run redis-streams topic-10":                     "does not support topic-10",
+		"run nats-r3-sync topic-10-senders":              "does not support topic-10-senders",
+		"run nats-r3-sync request-shared":                "does not support request-shared",
+		"compare --duration -1s":                         "duration must be above zero",
+		"compare --workloads send --latency-duration 1s": "--latency-duration does not apply to send",
+		"compare --latency-duration -1s":                 "duration must be above zero",
+		"compare --workloads single,e2e":                 "e2e must come before single",
+		"run river send":                                 "does not support send",
+		"run nats-r3-sync job-rate":                      "does not support job-rate",
+		"run nats-r3-sync e2e-keys":                      "does not support e2e-keys",
+		"run no-broker single --senders 2":               "--senders does not apply to single",
+		"run no-broker send stray --senders 2":           `unexpected argument "stray"`,
 	} {
 		if err := run(t.Context(), strings.Fields(args)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", args, err)

@@ -29,6 +29,7 @@ type session struct {
 
 	measureMachine, text bool
 	sealmq, profiles     string
+	latencyDuration      time.Duration
 }
 
 // load is a workload with its settings.
@@ -79,12 +80,6 @@ func runPeer(ctx context.Context, name, workloads string, args []string) error {
 	if err != nil {
 		return err
 	}
-	var placement bench.Placement
-	if p.placed {
-		if placement, err = s.place(); err != nil {
-			return err
-		}
-	}
 	var failed []error
 	for _, l := range r.loads {
 		report, err := l.measure(ctx, s, target)
@@ -93,7 +88,7 @@ func runPeer(ctx context.Context, name, workloads string, args []string) error {
 			continue
 		}
 		report.Target, report.Version, report.Machine.Limits = name, s.version, limits
-		report.Settings.Cluster, report.Settings.Nodes, report.Settings.Placement = "own", len(s.dirs), placement
+		report.Settings.Cluster, report.Settings.Nodes = "own", len(s.dirs)
 		r.delays.Note(report)
 		if err := r.printReport(report); err != nil {
 			return err
@@ -104,7 +99,7 @@ func runPeer(ctx context.Context, name, workloads string, args []string) error {
 
 // measure runs the workload. Its profiles end up in a directory with its name.
 func (l load) measure(ctx context.Context, s *servers, target bench.Target) (*bench.Report, error) {
-	rest(ctx, l.workload.Name)
+	rest(ctx, l.workload)
 	l.options.Usage, l.options.Dirs = s.usage, s.dirs
 	if s.profiles == "" {
 		return l.workload.Run(ctx, target, l.options)
@@ -157,9 +152,9 @@ const restTime = 3 * time.Second
 const shortRestTime = time.Second
 
 // rest waits before a measurement, so that the load before it does not affect the result.
-func rest(ctx context.Context, workload string) {
+func rest(ctx context.Context, w bench.Workload) {
 	pause := shortRestTime
-	if workload == "latency" || workload == "single" {
+	if w.Rate > 0 || w.Name == "single" {
 		pause = restTime
 	}
 	syscall.Sync()
@@ -173,7 +168,9 @@ func rest(ctx context.Context, workload string) {
 const defaultBacklog = 64 << 20
 
 // workloadSets are the names that stand for several workloads.
-var workloadSets = map[string][]bench.Workload{"calls": bench.CallWorkloads(), "topics": bench.TopicWorkloads()}
+var workloadSets = map[string][]bench.Workload{
+	"calls": bench.CallWorkloads(), "topics": bench.TopicWorkloads(), "jobs": bench.JobWorkloads(),
+}
 
 // splitWorkloads returns the names in a list, with the members of each of the [workloadSets] in its place.
 func splitWorkloads(list string) (names []string) {
@@ -191,7 +188,8 @@ func splitWorkloads(list string) (names []string) {
 
 // findWorkload returns a workload that peers can run.
 func findWorkload(name string) (bench.Workload, error) {
-	for _, w := range append(bench.Workloads(), bench.CallWorkloads()...) {
+	all := slices.Concat(bench.Workloads(), bench.VariantWorkloads(), bench.CallWorkloads(), bench.JobWorkloads())
+	for _, w := range all {
 		if w.Name == name && !w.Own || w.Name == "drain" && (name == w.Name || name == bench.DrainPriorities) {
 			w.Name = name
 			return w, nil
@@ -202,15 +200,19 @@ func findWorkload(name string) (bench.Workload, error) {
 
 // usesFlag reports whether a flag has an effect on a workload.
 func usesFlag(w bench.Workload, name string) bool {
-	return !slices.Contains(w.Unused, name) && (w.Fills || name != "backlog")
+	return !slices.Contains(w.Unused, name) && (w.Fills || name != "backlog") && (w.Rate > 0 || name != latencyFlag)
 }
+
+// latencyFlag lengthens the workloads with a fixed rate. In a short run, a single stall decides their p99.
+const latencyFlag, latencyUsage = "latency-duration", "`time` of each measurement at a fixed rate (default: --duration)"
 
 // defineFlags returns the flags of a load, with those that all loads of the session share.
 func (r *session) defineFlags(o *bench.Options) *flag.FlagSet {
 	f := flag.NewFlagSet("run", flag.ContinueOnError)
 	f.BoolVar(&r.measureMachine, "machine", true, "also measure the speed of the machine")
 	f.BoolVar(&r.text, "text", false, "print a line for each run instead of JSON")
-	if r.peer.name == ours {
+	f.DurationVar(&r.latencyDuration, latencyFlag, 0, latencyUsage)
+	if r.peer.sealmq {
 		f.StringVar(&r.sealmq, "sealmq", defaultSealMQ, "path of the sealmq `binary`")
 		f.StringVar(&r.profiles, "profile", "", "`directory` for profiles of the client and the nodes")
 	}
@@ -236,15 +238,32 @@ func newSession(p *peer, workloads, args []string) (*session, error) {
 		}
 		r.loads = append(r.loads, l)
 	}
+	if err := checkOrder(r.loads); err != nil {
+		return nil, err
+	}
 	for name := range given {
 		if !slices.ContainsFunc(r.loads, func(l load) bool { return usesFlag(l.workload, name) }) {
 			return nil, fmt.Errorf("--%s does not apply to %s", name, strings.Join(workloads, " or "))
 		}
 	}
-	if r.delays.RoundTrip > 0 && p.name != ours && !strings.HasPrefix(p.name, "nats") {
+	if r.delays.RoundTrip > 0 && !p.sealmq && !strings.HasPrefix(p.name, "nats") {
 		return nil, fmt.Errorf("a round trip can be added only to SealMQ and NATS, not to %s", p.name)
 	}
 	return r, r.delays.Check()
+}
+
+// checkOrder refuses a workload that would receive the backlog of an earlier one. Calls and jobs have mailboxes of
+// their own, and so do not use --mailboxes.
+func checkOrder(loads []load) error {
+	sent := ""
+	for _, l := range loads {
+		if !l.workload.Receives {
+			sent = l.workload.Name
+		} else if sent != "" && usesFlag(l.workload, "mailboxes") {
+			return fmt.Errorf("%s must come before %s, which leaves a backlog", l.workload.Name, sent)
+		}
+	}
+	return nil
 }
 
 // newLoad returns a workload with those of the given flags that it uses.
@@ -256,18 +275,20 @@ func newLoad(p *peer, name string, given map[string]string) (l load, err error) 
 		return l, fmt.Errorf("%s does not support %s", p.name, name)
 	}
 	l.options = bench.Options{Rate: l.workload.Rate, Priorities: name == bench.DrainPriorities}
-	f := (&session{peer: p}).defineFlags(&l.options)
+	shared := &session{peer: p}
+	f := shared.defineFlags(&l.options)
 	for name, value := range given {
 		if usesFlag(l.workload, name) {
 			err = errors.Join(err, f.Set(name, value))
 		}
 	}
+	l.options.Duration = cmp.Or(shared.latencyDuration, l.options.Duration)
 	if !l.workload.Fills {
 		l.options.Backlog = 0
 	} else if l.options.Backlog == 0 {
 		return l, errors.New("backlog must be above zero")
 	}
-	if l.options.Keyed && p.name != ours && !strings.HasPrefix(p.name, "nats") {
+	if l.options.Keyed && !p.sealmq && !strings.HasPrefix(p.name, "nats") {
 		return l, fmt.Errorf("%s does not support idempotency keys", p.name)
 	}
 	return l, errors.Join(err, l.workload.Check(&l.options))

@@ -24,15 +24,20 @@ const ours = "sealmq"
 // sealmqPeer is what the peers are compared with.
 var sealmqPeer = peer{
 	name: ours, settings: "four mail groups, enforced names and credentials files",
-	start: startSealMQ, placed: true, priorities: true, calls: true, requests: true,
+	start: startSealMQ(), sealmq: true, priorities: true, calls: true, requests: true, jobs: true,
 }
 
 // defaultSealMQ is where make build puts the binary.
 const defaultSealMQ = "../../bin/sealmq"
 
-// startSealMQ starts three nodes and adds services with the commands of docs/operating/deploy.md, and so with their
+// startSealMQ returns the start of a cluster for which init gets these further flags.
+func startSealMQ(flags ...string) func(context.Context, *servers) (bench.Target, error) {
+	return func(ctx context.Context, s *servers) (bench.Target, error) { return deploySealMQ(ctx, s, flags) }
+}
+
+// deploySealMQ starts three nodes and adds services with the commands of docs/operating/deploy.md, and so with their
 // defaults. Only systemd and the routine jobs are left out.
-func startSealMQ(ctx context.Context, s *servers) (bench.Target, error) {
+func deploySealMQ(ctx context.Context, s *servers, initFlags []string) (bench.Target, error) {
 	binary, err := findSealMQ(s.sealmq)
 	if err != nil {
 		return nil, err
@@ -48,7 +53,7 @@ func startSealMQ(ctx context.Context, s *servers) (bench.Target, error) {
 	}
 	s.version = build.Version
 	names := []string{"n1", "n2", "n3"}
-	create := []string{"init", "--out", "cluster", "--enforce-names", "--operator-listener"}
+	create := append([]string{"init", "--out", "cluster", "--enforce-names", "--operator-listener"}, initFlags...)
 	var listen, serve []string
 	for _, name := range names {
 		m, err := local.FreeMember(name)
@@ -82,7 +87,8 @@ func startSealMQ(ctx context.Context, s *servers) (bench.Target, error) {
 			return nil, err
 		}
 	}
-	return &bench.Deployment{AddService: c.addService, StartSidecar: c.startSidecar}, s.await(ctx, c.checkHealth)
+	deployment := &bench.Deployment{AddService: c.addService, StartSidecar: c.startSidecar}
+	return sealmqTarget{deployment, c}, s.await(ctx, c.checkHealth)
 }
 
 // findSealMQ returns the absolute path of the binary.

@@ -10,11 +10,13 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"syscall"
 	"time"
 
 	"github.com/sealmq/sealmq/bench"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/test/testkit/pgtest"
 )
 
 // servers are the processes of one peer. They listen on 127.0.0.1 only, keep their files in one temporary directory,
@@ -25,6 +27,8 @@ type servers struct {
 	delays  *bench.Delays
 	all     []*server
 	dirs    []string // with their data
+
+	postgres *pgtest.Server // nil until a workload needs it
 
 	// Only SealMQ uses these.
 	sealmq   string   // path of the binary
@@ -106,6 +110,17 @@ func (s *servers) stop() {
 	for _, p := range s.all {
 		<-p.done
 	}
+	if s.postgres != nil {
+		s.postgres.Remove()
+	}
+}
+
+// stopOne ends the server with a name, which then no longer counts.
+func (s *servers) stopOne(name string) {
+	i := slices.IndexFunc(s.all, func(p *server) bool { return p.name == name })
+	s.all[i].command.Process.Kill()
+	<-s.all[i].done
+	s.all = slices.Delete(s.all, i, i+1)
 }
 
 // usage returns what the servers have used.
@@ -115,18 +130,6 @@ func (s *servers) usage() (bench.Usage, error) {
 		pids = append(pids, p.command.Process.Pid)
 	}
 	return bench.UsageOf(pids, s.dirs)
-}
-
-// place keeps the servers on processors, as SealMQ's nodes are.
-func (s *servers) place() (bench.Placement, error) {
-	var names []string
-	pids := map[string]int{}
-	for _, p := range s.all {
-		names = append(names, p.name)
-		pids[p.name] = p.command.Process.Pid
-	}
-	p := bench.ChoosePlacement(names)
-	return p, p.Keep(pids)
 }
 
 // freePorts returns ports of 127.0.0.1 that nobody listens on.

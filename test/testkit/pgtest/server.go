@@ -4,6 +4,7 @@ package pgtest
 
 import (
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"net/url"
 	"os"
@@ -41,8 +42,16 @@ func Start(tb testing.TB, settings ...string) *Server {
 	if err != nil {
 		tb.Fatal(err)
 	}
-	tb.Cleanup(s.remove)
+	tb.Cleanup(s.Remove)
 	return s
+}
+
+// Launch is [Start] for a program that is not a test. The caller calls [Server.Remove].
+func Launch(settings ...string) (*Server, error) {
+	if findProgramDir() == "" {
+		return nil, errors.New("PostgreSQL is not installed")
+	}
+	return createServer(settings)
 }
 
 // Shared is a server for all tests of a package, which starts when the first of them needs it. Declare it as a
@@ -74,7 +83,7 @@ func (s *Shared) Server(tb testing.TB) *Server {
 // Close stops the server and removes its files, if a test has started it.
 func (s *Shared) Close() {
 	if s.server != nil {
-		s.server.remove()
+		s.server.Remove()
 	}
 }
 
@@ -82,7 +91,7 @@ func createServer(settings []string) (*Server, error) {
 	s := &Server{password: rand.Text(), settings: settings}
 	for _, step := range []func() error{s.reserveDirAndPort, s.createData, s.startProcess} {
 		if err := step(); err != nil {
-			s.remove()
+			s.Remove()
 			return nil, err
 		}
 	}
@@ -126,7 +135,8 @@ func (s *Server) startProcess() (err error) {
 
 func (s *Server) logFile() string { return filepath.Join(s.dir, "log") }
 
-func (s *Server) remove() {
+// Remove stops the server and removes its files.
+func (s *Server) Remove() {
 	s.Stop()
 	s.port.release()
 	os.RemoveAll(s.dir)
