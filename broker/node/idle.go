@@ -15,15 +15,16 @@ import (
 // Disk space and memory make a busy node fast: a long journal, spare segments, caches. An idle node gives them back.
 
 const (
-	// A node is idle when its journal has not grown by busyBytes in any idlePoll for idleAfter.
-	busyBytes = 16 << 10
+	// A node is idle when its mail groups have not applied busyBytes in any idlePoll for idleAfter. The control group
+	// does not count, because each backup writes records there that grow with the number of its keys.
+	busyBytes = 8 << 10
 	idlePoll  = time.Second
 	idleAfter = 20 * time.Second
 	// tidyBytes is how much must have been written, or have died, before an idle node tidies up again.
 	tidyBytes = 4 << 20
 )
 
-// watchIdle detects when the journal has hardly grown for a while, and then releases spare disk space and memory. It
+// watchIdle detects when there has been hardly any mail for a while, and then releases spare disk space and memory. It
 // runs until ctx ends.
 func (n *Node) watchIdle(ctx context.Context) {
 	after, busy := cmp.Or(n.o.Testing.IdleAfter, idleAfter), time.Now()
@@ -31,7 +32,8 @@ func (n *Node) watchIdle(ctx context.Context) {
 	swept := int64(0)
 	for background.NextBeat(ctx, idlePoll) == nil {
 		writtenNow, liveNow := n.journal.Stats().FlushedBytes, n.bodies.LiveBytes()
-		if writtenNow-written >= busyBytes {
+		mailBytes := n.mailBytes.Swap(0)
+		if mailBytes >= busyBytes {
 			busy = time.Now()
 		}
 		untidy += int64(writtenNow-written) + max(live-liveNow, 0)

@@ -76,7 +76,8 @@ type Node struct {
 	journalLimit int64
 	storeSizes   *background.Reading[[]storage.Metrics]
 	keyedQuota   keyedQuota
-	idle         atomic.Bool // hardly anything has been written for a while
+	idle         atomic.Bool  // there has been hardly any mail for a while
+	mailBytes    atomic.Int64 // of the entries that mail groups have applied since watchIdle last looked
 	checksums    checksums
 	alike        *settingsComparison
 

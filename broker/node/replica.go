@@ -17,8 +17,13 @@ type replica struct {
 // Apply applies a run of entries. It works out outcomes only while somebody on this node waits for some.
 func (r *replica) Apply(entries []raftlog.Entry, config *raftlog.Applied) []any {
 	r.entries = r.entries[:0]
+	bytes := 0
 	for i := range entries {
 		r.entries = append(r.entries, machine.Entry(entries[i]))
+		bytes += len(entries[i].Data)
+	}
+	if r.group.id != controlGroup {
+		r.group.node.mailBytes.Add(int64(bytes))
 	}
 	outcomes, err := r.group.rules.Apply(r.entries, (*machine.Applied)(config), r.group.awaitedEntries.Load() > 0)
 	clear(r.entries)

@@ -5,6 +5,9 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker"
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
+	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/sys/files"
 	. "github.com/sealmq/sealmq/test/fixture"
 	"github.com/sealmq/sealmq/test/testkit"
@@ -50,4 +53,26 @@ func testIdleNodeKeepsOneSpare(t *testing.T) {
 		spares, _ := files.Glob(c.Nodes["n1"].DataDir, "journal/*.spare")
 		return len(spares) == 1
 	})
+}
+
+// The records of a backup grow with its keys and with the groups, and are no reason to keep a long journal.
+func TestNodeIsIdleBesideBackups(t *testing.T) { Simulate(t, testNodeIsIdleBesideBackups) }
+
+func testNodeIsIdleBesideBackups(t *testing.T) {
+	testkit.NotUnderRace(t)
+	s := NewSite(t, 1, 12, func(o *broker.Options) { o.JournalSegmentBytes, o.JournalBytes = SmallSegment, 1<<30 })
+	var recipients []string
+	for range 8 {
+		_, recipient, err := backup.NewKey()
+		Check(t, err)
+		recipients = append(recipients, recipient)
+	}
+	operator := admin.New(s.Admin)
+	Try(operator.InitBackups(t.Context(), s.Offsite, recipients)).In(t)
+	s.Create("box")
+	s.Send("box", 0, 400, 10_000)
+	s.Consume("box", 400)
+	Try(operator.ScheduleBackups(t.Context(), client.BackupSchedule{Every: time.Second})).In(t)
+	time.Sleep(25 * time.Second)
+	Eventually(t, "a short journal", func() bool { return s.Keeps(t, "n1", 0) })
 }
