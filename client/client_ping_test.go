@@ -1,6 +1,7 @@
 package client
 
 import (
+	"context"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -100,6 +101,65 @@ func TestPingIntervalExpires(t *testing.T) {
 		}
 		if len(pings) != 1 {
 			t.Errorf("the client sent %d pings in 100 s, want 1", len(pings))
+		}
+	})
+}
+
+// A serverless platform freezes a process between calls, and the network forgets its connections without a reset. Here
+// the client looks at its connections too rarely to notice that, as if it were frozen.
+func TestThawedClientDialsAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake(t, 2)
+		f.lookEvery = day
+		alice, _ := pair(t, f)
+		sender := alice.Sender("box")
+		for name, send := range map[string]func(context.Context) error{
+			"Send": func(ctx context.Context) error {
+				_, err := alice.Send(ctx, "box", nil)
+				return err
+			},
+			"Sender": func(ctx context.Context) error {
+				_, err := sender.Send(ctx, nil).Wait(ctx)
+				return err
+			},
+		} {
+			if err := send(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(65 * time.Second)
+			f.deafenConns()
+			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+			if err := send(ctx); err != nil {
+				t.Errorf("%s: %v", name, err)
+			}
+			cancel()
+		}
+	})
+}
+
+// deafenConns makes the nodes answer nothing on the connections that exist.
+func (f *fakeCluster) deafenConns() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, n := range f.nodes {
+		for c := range n.conns {
+			c.mu.Lock()
+			c.deaf = true
+			c.mu.Unlock()
+		}
+	}
+}
+
+func TestIdleClientKeepsItsConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake(t, 1)
+		alice, _ := pair(t, f)
+		f.mu.Lock()
+		f.nodes["n1"].down = true // It refuses new connections only.
+		f.mu.Unlock()
+		for pause := time.Second; pause < 3*time.Minute; pause += 7 * time.Second {
+			time.Sleep(pause)
+			mustSend(t, alice, "box", "1")
 		}
 	})
 }

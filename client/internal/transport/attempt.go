@@ -56,7 +56,7 @@ func (a *attempt) open(ctx context.Context) (*Conn, error) {
 	c := &Conn{lookEvery: a.t.LookEvery, wake: make(chan struct{}, 1), dead: make(chan struct{})}
 	err := a.run(ctx, a.t.tlsConfig(a.node), func(tc *tlsConn) error {
 		c.Node, c.tls = a.t.nodeIn(tc.ConnectionState().PeerCertificates[0]), tc
-		c.lastRead.born = time.Now()
+		c.lastRead.born, c.lastLook.born = time.Now(), time.Now()
 		c.frames = wire.NewFrameReader(activityReader{tc, &c.lastRead})
 		return c.sayHello(&a.t.Config)
 	})

@@ -91,7 +91,8 @@ type Conn struct {
 	pongAt   time.Time     // when that pong arrived
 	dozing   *time.Timer   // the timer of keepAliveLoop, while it is set too late for a new request
 
-	lastRead readClock
+	lastRead moment // when something was last read
+	lastLook moment // when keepAliveLoop last ran
 
 	// Sources use Gathering, the time when the writer last began to gather frames, and Send, a scratch message. Waiters
 	// use the scratch messages Reply and Replies to decode what the reader gives them.
@@ -104,13 +105,13 @@ type Conn struct {
 // activityReader is a reader that notes when it last read something.
 type activityReader struct {
 	from io.Reader
-	at   *readClock
+	at   *moment
 }
 
 func (a activityReader) Read(b []byte) (int, error) {
 	n, err := a.from.Read(b)
 	if n > 0 {
-		a.at.noteRead()
+		a.at.setToNow()
 	}
 	return n, err
 }
@@ -167,7 +168,7 @@ func (c *Conn) start(running *sync.WaitGroup) {
 // Enqueue gives a source a turn. It returns false if the connection takes no more requests.
 func (c *Conn) Enqueue(s Source) bool {
 	c.mu.Lock()
-	if c.refusesLocked(s) {
+	if c.refusesLocked(s) || c.wasFrozen() {
 		c.mu.Unlock()
 		return false
 	}
@@ -200,7 +201,7 @@ func (c *Conn) wakeWriter() {
 func (c *Conn) isUsable() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.err == nil && !c.draining
+	return c.err == nil && !c.draining && !c.wasFrozen()
 }
 
 // writeLoop gathers frames from the sources and writes them, until the connection ends.
@@ -463,18 +464,25 @@ const (
 	// intervalTTL is how long the ping interval of a pong applies. A connection with occasional traffic never stays
 	// silent for a long interval, so it would otherwise get no further pong and keep that interval forever.
 	intervalTTL = time.Minute
+	// frozenAfter is a longer pause than keepAliveLoop makes in a process that runs.
+	frozenAfter = askIdleAfter + AnswerTimeout
 )
 
-// readClock says when a connection has last read something. It goes by the monotonic clock, so setting the system's
+// moment says when something has last happened on a connection. It goes by the monotonic clock, so setting the system's
 // time changes nothing.
-type readClock struct {
+type moment struct {
 	born  time.Time
 	since atomic.Int64
 }
 
-func (r *readClock) noteRead() { r.since.Store(int64(time.Since(r.born))) }
+func (m *moment) setToNow() { m.since.Store(int64(time.Since(m.born))) }
 
-func (r *readClock) last() time.Time { return r.born.Add(time.Duration(r.since.Load())) }
+func (m *moment) last() time.Time { return m.born.Add(time.Duration(m.since.Load())) }
+
+// wasFrozen reports whether the process has not run for long, as on a serverless platform between calls. The network
+// may have dropped the connection meanwhile, without a reset. What can be read after the thaw proves nothing, because
+// it may have arrived before that. Such a connection takes no requests, and keepAliveLoop ends it.
+func (c *Conn) wasFrozen() bool { return time.Since(c.lastLook.last()) > frozenAfter }
 
 // pingWait measures how long a ping has been unanswered while this process was running. After a suspension, the answer
 // may be waiting in the socket.
@@ -502,6 +510,11 @@ func (c *Conn) keepAliveLoop() {
 			return
 		case <-tick.C:
 		}
+		if c.wasFrozen() {
+			c.End(errors.New("this process was frozen, and the connection may have been dropped meanwhile"))
+			return
+		}
+		c.lastLook.setToNow()
 		last, now := c.lastRead.last(), time.Now()
 		silent := now.Sub(last)
 		asked.addElapsed(now, c.lookEvery)

@@ -98,6 +98,7 @@ func TestNotSentIsNotWritten(t *testing.T) {
 		"the node goes away": func(c *Conn) { c.handleNotice(wire.TypeGoAway, nil) },
 	} {
 		c := &Conn{packer: noPacker{}, wake: make(chan struct{}, 1), dead: make(chan struct{})}
+		c.lastLook.born = time.Now()
 		c.Hello.Limits.InFlightRequests, c.Hello.Limits.InFlightBytes = 1000, 1<<20
 		s := &lateSource{meanwhile: func() { meanwhile(c) }}
 		if !c.Enqueue(s) {
@@ -145,6 +146,7 @@ func TestOnlyABusyWriterYields(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			var p countingPacker
 			c := &Conn{packer: &p, wake: make(chan struct{}, 1), dead: make(chan struct{})}
+			c.lastLook.born = time.Now()
 			defer close(c.dead)
 			go c.writeLoop()
 			const rounds = 400
@@ -189,4 +191,24 @@ func TestSuspensionIsNotTheNodesSilence(t *testing.T) {
 	if asked.open >= AnswerTimeout-AskAfter {
 		t.Errorf("the ping counts as unanswered for %v", asked.open)
 	}
+}
+
+// A subscription makes no request that could find out, so the connection must end by itself.
+func TestConnectionEndsAfterAFreeze(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		near, _ := net.Pipe()
+		c := &Conn{lookEvery: time.Second / 4, dead: make(chan struct{})}
+		c.tls = &tlsConn{gather: &gatherConn{Conn: near}}
+		c.lastLook.born = time.Now()
+		time.Sleep(65 * time.Second)
+		c.lastRead.born = time.Now() // What has waited in the socket is read first.
+		go c.keepAliveLoop()
+		time.Sleep(time.Second)
+		select {
+		case <-c.dead:
+		default:
+			t.Error("the connection has not ended")
+			close(c.dead)
+		}
+	})
 }

@@ -90,3 +90,27 @@ test('clients go on after a restore that undoes a rekey, with numbers above 2^53
   )
   assert.deepEqual(await counts(bob, 'box'), {})
 })
+
+test('a thawed client does not trust the connections that it had before the freeze', async (t) => {
+  const cluster = await Cluster.start()
+  t.after(() => cluster.end())
+  const relay = await cluster.relay(t)
+  const ann = await cluster.client('ann', { context: relay.context })
+  await ann.ensureMailbox('box')
+  const got = []
+  const stop = new AbortController()
+  const working = ann.work('box', (m) => got.push(m.text()), { signal: stop.signal })
+  const now = performance.now.bind(performance)
+  let frozenFor = 0
+  t.mock.method(performance, 'now', () => now() + frozenFor)
+  // A send or a timer may be the first thing that runs after a freeze.
+  for (const pause of [0, 0, 600]) {
+    relay.mute()
+    frozenFor += 65_000
+    if (pause) await setTimeout(pause)
+    await ann.send('box', `${frozenFor}`, { timeout: 3000 })
+    await until(() => got.includes(`${frozenFor}`))
+  }
+  stop.abort()
+  await working
+})

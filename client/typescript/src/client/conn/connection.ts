@@ -36,6 +36,8 @@ const PING_IDLE_AFTER = 30 * SECOND
 const INTERVAL_TTL = 60 * SECOND
 const SUSPECT_AFTER = SECOND
 const GIVE_UP_AFTER = 8 * SECOND
+/** After so long without a tick, the network may have dropped the connection without a reset. */
+const FROZEN_AFTER = 40 * SECOND
 
 const REPLIES = {
   hello: 'hello_reply',
@@ -114,6 +116,7 @@ export class Connection {
   #requests = 0
   #bytes = 0
   #silent = 0
+  #tickedAt = performance.now()
   #pingedAt?: number
   /** The time between pings that the last pong has asked for. It applies while only subscriptions are open. */
   #interval = 0
@@ -175,7 +178,11 @@ export class Connection {
 
   /** Whether it takes new requests. */
   get usable(): boolean {
-    return !this.#error && !this.#leaving
+    return !this.#error && !this.#leaving && !this.#wasFrozen
+  }
+  /** Whether the process has not run for long, as on a serverless platform. The next tick ends the connection. */
+  get #wasFrozen(): boolean {
+    return performance.now() - this.#tickedAt > FROZEN_AFTER
   }
   /** Whether the node is late with the answer to a ping. */
   get suspect(): boolean {
@@ -304,6 +311,9 @@ export class Connection {
   }
 
   #tick(): void {
+    if (this.#wasFrozen)
+      return this.end(unreachable('this process was frozen, and the connection may have been dropped meanwhile'))
+    this.#tickedAt = performance.now()
     if (this.#leaving && !this.#open.size) return this.end(unreachable(`node ${this.node} accepts no more requests`))
     this.#silent += TICK
     this.#intervalAge += TICK
