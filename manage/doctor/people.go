@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -95,8 +96,32 @@ func (d *diagnosis) checkSignInProvider(w *Web) {
 			advise("make the provider send auth_time, set require_auth_time = true above [provider], and restart " +
 				"sealmq-web")
 	}
-	if len(w.Provider.RequireAMR)+len(w.Provider.RequireACR) == 0 {
+	amr, acr := w.Provider.RequireAMR, w.Provider.RequireACR
+	weakAMR, weakACR := slices.IndexFunc(amr, isOneFactorMethod), slices.IndexFunc(acr, isOneFactorClass)
+	reportWeak := func(setting, value string) {
+		d.add(providerOneFactor, w.File, "one value of %s is enough, and %q proves no second factor", setting, value).
+			advise("keep only values that prove a second factor, and restart sealmq-web")
+	}
+	switch {
+	case len(amr) > 0 && weakAMR < 0, len(acr) > 0 && weakACR < 0: // A sign-in must satisfy both settings.
+	case weakAMR >= 0:
+		reportWeak("require_amr", amr[weakAMR])
+	case weakACR >= 0:
+		reportWeak("require_acr", acr[weakACR])
+	default:
 		d.add(providerOneFactor, w.File, "[provider] has neither require_amr nor require_acr").
 			advise("unless the provider always demands a second factor, set one of them, and restart sealmq-web")
 	}
+}
+
+// isOneFactorMethod reports whether a value of the claim amr proves no second factor. Of the values of RFC 8176, only
+// these name several factors, or something that a person must have.
+func isOneFactorMethod(amr string) bool {
+	return !slices.Contains([]string{"mfa", "hwk", "swk", "otp", "sc", "sms", "tel"}, amr)
+}
+
+// isOneFactorClass reports whether a value of the claim acr is known to need no second factor. Each provider defines
+// its own values, so others cannot be judged.
+func isOneFactorClass(acr string) bool {
+	return acr == "0" || acr == "1" || strings.Contains(acr, ":1fa:") || strings.Contains(acr, ":classes:Password")
 }

@@ -62,6 +62,7 @@ func TestSecurityFindings(t *testing.T) {
 			f.Security.Addresses = append(f.Security.Addresses, admin.AddressRule{Subject: "person/ann"})
 		}
 	}
+	provider := func(p WebProvider) func() { return func() { f.Web = &Web{RequireAuthTime: true, Provider: &p} } }
 	active := account(admin.Account{Created: old, SignedIn: old.Add(2 * time.Hour)})
 	certified := func(name string) func() {
 		return func() { f.Security.Principals.ByName[name] = f.Security.Principals.ByName["shop"] }
@@ -142,6 +143,14 @@ func TestSecurityFindings(t *testing.T) {
 		{"firewall_skips_rules", func() { f.Web = &Web{Skip: []int{942100}} }},
 		{"provider_unconfirmed", func() { f.Web = &Web{Provider: &WebProvider{RequireAMR: []string{"mfa"}}} }},
 		{"provider_one_factor", func() { f.Web = &Web{RequireAuthTime: true, Provider: &WebProvider{}} }},
+		{"provider_one_factor", provider(WebProvider{RequireAMR: []string{"pwd", "otp"}})},
+		{"provider_one_factor", provider(WebProvider{RequireAMR: []string{"mfa", "unheard-of"}})},
+		{"provider_one_factor", provider(WebProvider{RequireACR: []string{"1", "2"}})},
+		{"provider_one_factor", provider(WebProvider{RequireACR: []string{"urn:okta:loa:1fa:any"}})},
+		{"provider_one_factor", provider(WebProvider{RequireAMR: []string{"pwd"}, RequireACR: []string{"0"}})},
+		{"", provider(WebProvider{RequireAMR: []string{"mfa", "otp", "hwk"}})},
+		{"", provider(WebProvider{RequireAMR: []string{"pwd"}, RequireACR: []string{"urn:okta:loa:2fa:any"}})},
+		{"", provider(WebProvider{RequireAMR: []string{"mfa"}, RequireACR: []string{"1"}})},
 		// A pattern covers neither people nor issuers. A person counts by account, whether connected or not.
 		{"no_address_rule", func() { active(); f.Security.Addresses = f.Security.Addresses[:2] }},
 		{"no_address_rule", certified("issuer/web")},
