@@ -2,6 +2,7 @@ package web
 
 import (
 	"fmt"
+	"html"
 	"net/http"
 	"net/url"
 	"regexp"
@@ -170,4 +171,21 @@ func TestFailedTripKeepsItsDestination(t *testing.T) {
 	if got := forged.find(`class="button" href="([^"]+)`); got != "/signin" {
 		t.Errorf("a forged destination leads on to %s", got)
 	}
+}
+
+// One tab waits on the sign-in page. The person signs in from another, and reloads the first.
+func TestWaitingTabReachesItsPage(t *testing.T) {
+	s := start(t)
+	b := s.browser()
+	b.enrol("ann")
+	const step = "/do/block?who=shop"
+	b.get("/signin").leadsTo("/")
+	for _, destination := range []string{"/nodes", "/me", step} {
+		b.get(signInFor(destination)).leadsTo(destination)
+	}
+	s.advance(session.Recent)
+	b.get(signInFor("/nodes")).leadsTo("/nodes")
+	b.get(signInFor(step)).is(http.StatusOK, "Confirm that it is you")
+	link := html.UnescapeString(b.get("/me").find(`href="([^"]+)">confirm that it is you`))
+	b.get(link).is(http.StatusOK, "Confirm that it is you")
 }

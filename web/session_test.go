@@ -80,7 +80,7 @@ func TestDangerousActionsNeedARecentSignIn(t *testing.T) {
 	s.advance(session.Recent)
 
 	b.get("/me").is(http.StatusOK, "confirm that it is you")
-	const again = "/signin?next=%2Fme"
+	const again = "/signin?next=%2Fme&again=yes"
 	submit("another password", newSeed.Code(s.now())).leadsTo(signInFor("/new/password"))
 	b.post("/new/password/form").leadsTo(signInFor("/new/password"))
 	b.get("/new/password").leadsTo(signInFor("/new/password"))

@@ -93,7 +93,7 @@ var (
 // Part returns the routes and files of the pages. A method that is switched off has no routes.
 func (p *Pages) Part() page.Part {
 	routes := []page.Route{
-		page.Get("/signin", p.showSignIn, nextField, page.Enum("done", "out")),
+		page.Get("/signin", p.showSignIn, nextField, page.Enum("done", "out"), page.Enum("again", "yes")),
 		page.Post("/signout", p.signOut),
 		page.Get("/invite", p.showInvitation),
 		// At /invite itself, a second link would differ only in its fragment, and the browser would not load it.

@@ -168,7 +168,12 @@ type signInForm struct {
 	Passkey, Password, Provider bool
 }
 
+// showSignIn leads somebody who has signed in meanwhile, as in another tab, to the page that was asked for.
 func (p *Pages) showSignIn(r *page.Request) error {
+	next := r.Get("next")
+	if s := p.session(r); s != nil && r.Get("again") == "" && (s.IsRecent(p.Now()) || !isProtectedStep(next)) {
+		return p.goTo(r, next)
+	}
 	return p.renderSignIn(r, http.StatusOK, signInForm{SignedOut: r.Get("done") == "out"})
 }
 

@@ -284,7 +284,7 @@ test('a password works with the codes of oathtool, and she manages her credentia
   assert.equal(await page.locator('#history li').count(), 2)
   await check(page, 'account')
 
-  await page.goto(`${url}/signin?next=/me`)
+  await page.goto(`${url}/signin?next=/me&again=yes`)
   await check(page, 'again')
   await usePasskey(page, 'dee')
   page.removeAllListeners('dialog')
@@ -321,7 +321,7 @@ test('she signs in through a provider, which then restarts with a new key', asyn
   await signOut(page)
   await press(page, 'Continue with Acme')
   await signedIn(page, 'eve')
-  await page.goto(`${url}/signin?next=/me`)
+  await page.goto(`${url}/signin?next=/me&again=yes`)
   await logIn('u-1001')
   await page.getByText('which knows you as u-1001').waitFor()
   await check(page, 'provider-account')
