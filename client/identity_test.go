@@ -15,6 +15,7 @@ import (
 	"github.com/sealmq/sealmq/client/internal/keystore"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/credentials"
+	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -77,7 +78,7 @@ func TestStaleTTLIsSignedAgain(t *testing.T) {
 				bob := f.rekeyed(t, old)
 				f.showTTL(t, old.opts.Identity, 100*day)
 				f.wantTTL(t, 100*day, true)
-				time.Sleep(formerFor + time.Minute)
+				time.Sleep(org.Overlap + time.Minute)
 				f.wantTTL(t, defaultTTL, true)
 				heal(t, old, f.host(t, bob.opts.Identity))
 				f.wantTTL(t, 100*day, false)
@@ -96,7 +97,7 @@ func TestFormerKeyCannotLengthenATTL(t *testing.T) {
 		for range 2 {
 			f.host(t, bob.opts.Identity).Receive(t.Context(), "box")
 		}
-		time.Sleep(formerFor + time.Minute)
+		time.Sleep(org.Overlap + time.Minute)
 		f.wantTTL(t, defaultTTL, true)
 
 		// The program's own word is enough.

@@ -13,6 +13,7 @@ import (
 	"github.com/sealmq/sealmq/client/internal/mailboxkeys"
 	"github.com/sealmq/sealmq/client/internal/pinstore"
 	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -248,7 +249,7 @@ func TestSuccessorMovesThePin(t *testing.T) {
 		mustSend(t, alice, "box", "from a host that lags")
 		wantTrust(t, bob, TrustPinned)
 		wantTrust(t, bob, TrustFormer)
-		time.Sleep(formerFor + time.Minute)
+		time.Sleep(org.Overlap + time.Minute)
 		wantRefused(t, alice, bob)
 		time.Sleep(defaultTTL + time.Hour)
 		mustSend(t, alice, "box", "dated back by a node")
@@ -388,7 +389,7 @@ func TestImportedMessagesOfAFormerKey(t *testing.T) {
 	withPair(t, func(t *testing.T, f *fakeCluster, alice, bob *Client) {
 		exchange(t, f.host(t, successorOf(t, alice)), bob)
 		mustSend(t, alice, "box", "in time")
-		time.Sleep(2 * formerFor)
+		time.Sleep(2 * org.Overlap)
 		mustSend(t, alice, "box", "too late")
 		f.sayPrincipal("")
 		f.change(func() { f.boxes["box"].messages[1].item.StoredMillis = time.Now().UnixMilli() })

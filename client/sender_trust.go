@@ -9,14 +9,11 @@ import (
 	"github.com/sealmq/sealmq/client/internal/names"
 	"github.com/sealmq/sealmq/client/internal/pinstore"
 	"github.com/sealmq/sealmq/envelope"
-	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/wire"
 )
 
 // Every message that is received, replayed, peeked at or unpacked passes acceptSender, and so does every signed
 // receipt. This file applies the decisions of package names to each message.
-
-const formerFor = org.Overlap
 
 // cachedJudgement is the cached decision about the sender of a session.
 type cachedJudgement struct {

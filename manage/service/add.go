@@ -281,11 +281,11 @@ func (a *addition) findCertificate(ctx context.Context, keys publicKeys) (*pki.C
 	signed, err := a.findSignedName()
 	if err == nil && (inUse && !a.Reissue || signed != nil && signed.Key != keys.identity) {
 		hint := "choose another name, or pass the service's own file with --out. If that file is lost, see " +
-			"docs/operating/access-control.md#a-lost-identity"
+			"docs/operating/service-keys.md#a-lost-identity"
 		if a.From != "" || a.Request != nil {
 			hint = "a different service needs another name. To move this one from another cluster, see " +
 				"docs/reference/exports.md#move-an-identity. If its keys are lost, see " +
-				"docs/operating/access-control.md#a-lost-identity"
+				"docs/operating/service-keys.md#a-lost-identity"
 		}
 		err = fail.Exists("the name "+a.Name+" is in use", hint)
 	}

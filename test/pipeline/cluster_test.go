@@ -172,7 +172,7 @@ func (c *cluster) showFingerprint(service string) string {
 	return identity.Fingerprint
 }
 
-// rekey changes the identity key of a service, as docs/operating/services.md describes.
+// rekey changes the identity key of a service, as docs/operating/service-keys.md describes.
 func (c *cluster) rekey(service string) {
 	c.run("--context", c.credentialsOf(service), "id", "rekey", "--prepare")
 	c.run("--context", c.credentialsOf(service), "id", "rekey", "--switch", "--yes")

@@ -42,6 +42,7 @@ KEYWORDS = {
     "operating/disaster-recovery.md": ["restore"],
     "operating/install.md": ["Docker"],
     "operating/monitoring.md": ["metrics"],
+    "operating/service-keys.md": ["rekey"],
 }
 ERROR_CODES = "## Error codes"
 ERROR_CODE_ROW = re.compile(r"(?m)^\| (`\w+`) \| (.*) \| (.*) \| (.*) \|$")

@@ -121,7 +121,7 @@ func (k *Keeper) takeOver(ctx context.Context, known *View) error {
 		e := errs.New(errs.CodePermissionDenied, nil,
 			"the mailbox owner's key has not signed this key as its successor")
 		e.Hint = "Copy identity.key and identity.former, or the credentials file, from the host that has the newest " +
-			"files. If they are lost, see docs/operating/access-control.md#a-lost-identity"
+			"files. If they are lost, see docs/operating/service-keys.md#a-lost-identity"
 		return e
 	}
 	if err := k.box.InheritLabels(ctx, known, known.Signer.Key); err != nil {

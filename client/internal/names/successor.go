@@ -33,7 +33,7 @@ func (d *Directory) CheckSoleSuccessor(ctx context.Context, later ...[32]byte) e
 	}
 	e := errs.New(errs.CodeKeyChanged, nil, "the organisation has already replaced this identity's key")
 	e.Hint = "Use the service's current credentials file or identity.key. If that is lost, see " +
-		"docs/operating/access-control.md#a-lost-identity"
+		"docs/operating/service-keys.md#a-lost-identity"
 	return e
 }
 

@@ -102,7 +102,7 @@ func (s *serviceUpdate) replaceStolen(ctx context.Context, ca string) error {
 	})
 	if err == nil {
 		s.Out.Say("every earlier copy of the file is refused. Deploy this one, and continue with " +
-			"docs/operating/access-control.md#a-stolen-credentials-file")
+			"docs/operating/service-keys.md#a-stolen-credentials-file")
 	}
 	return err
 }
