@@ -59,7 +59,7 @@ func (g *mailGroup) handleMailboxDeleted(id [16]byte) {
 // WakeReceivers offers receivers the messages that a command has made ready, and tells followers of new ones.
 func (g *mailGroup) WakeReceivers(o *machine.Outcome) {
 	if o.Wake && !g.pacing.isExhausted(o.Mailbox) {
-		g.waits.wake(o.Mailbox, o.Ready)
+		g.waits.wakeAfterLease(o.Mailbox, o.Ready)
 	}
 	if len(o.Sends) > 0 {
 		g.followers.wake(o.Mailbox)

@@ -23,15 +23,16 @@ type receiver struct {
 	mailbox  wire.MailboxRef
 	id       [16]byte // the client's receiver id
 	pull     bool
-	inParts  bool     // the reply to a pull may have several frames
-	receipts bool     // also gets the cluster's receipts
-	attempt  [16]byte // attempt id of a pull
-	lease    uint32   // how long leases last, in ms; 0 for the mailbox's default
-	workers  uint16   // how many messages the client handles at once; 0 if it has not said so
-	perKey   uint16   // how many messages of one ordering key a lease may have
-	isolates bool     // the client handles suspects alone
-	places   []place  // its places in successions, guarded by the lock of the takeovers
-	leasing  pending  // the lease command of the round that is on its way
+	inParts  bool             // the reply to a pull may have several frames
+	receipts bool             // also gets the cluster's receipts
+	attempt  [16]byte         // attempt id of a pull
+	lease    uint32           // how long leases last, in ms; 0 for the mailbox's default
+	workers  uint16           // how many messages the client handles at once; 0 if it has not said so
+	perKey   uint16           // how many messages of one ordering key a lease may have
+	isolates bool             // the client handles suspects alone
+	places   []place          // its places in successions, guarded by the lock of the takeovers
+	leasing  pending          // the lease command of the round that is on its way
+	line     *line[*receiver] // which counts that command
 	rules    machine.LeaseRules
 	route    wire.ReplyRoute // of a pull that waits for replies
 	// leasedMillis is the group's time at which a subscription began, or last got messages.
@@ -130,13 +131,20 @@ func (r *receiver) startRound(round, share uint64) uint64 {
 		r.endRound(false)
 		return 0
 	}
+	r.line = r.group.waits.beginLease(r.mailbox.ID)
 	if err := r.group.ProposeNow(node.NewCommand(r.encodeLease(command), (*leaseDone)(r))); err != nil {
 		r.leasing.done()
-		r.fail(err)
-		r.endRound(false)
+		r.failLease(err)
 		return 0
 	}
 	return asked
+}
+
+// failLease ends the receiver after its lease command has failed.
+func (r *receiver) failLease(err error) {
+	r.fail(err)
+	r.group.waits.endLease(r.mailbox.ID, r.line, readyUnknown)
+	r.endRound(false)
 }
 
 // limitLease returns how many bytes the next lease may have, if the credit allows.
@@ -228,8 +236,7 @@ func (d *leaseDone) Done(o *machine.Outcome, err error) {
 	r := (*receiver)(d)
 	r.leasing.done()
 	if err = outcomeError(o, err); err != nil {
-		r.fail(err)
-		r.endRound(false)
+		r.failLease(err)
 		return
 	}
 	// The outcome tells how much was ready at its place in the log. Whatever woke the receiver before is included in
@@ -242,6 +249,7 @@ func (d *leaseDone) Done(o *machine.Outcome, err error) {
 	hadTurn := len(o.Deliveries) > 0 && !r.pull || len(o.Deliveries) == 0 && o.Ready > 0
 	r.group.waits.noteLease(r.mailbox.ID, r, estimateReadyBytes(o), hadTurn)
 	r.group.notePace(o)
+	r.group.waits.endLease(r.mailbox.ID, r.line, o.Ready)
 	r.group.WakeReceivers(o) // The command may have removed expired messages that held up others.
 	r.group.deadlines.notePostponed(o)
 	if len(o.Deliveries) == 0 {
@@ -486,8 +494,11 @@ func (r *receiver) addCredit(m *wire.Credit, without []uint32) {
 	r.messages = min(r.messages+min(m.Messages, wire.CreditMessages), wire.CreditMessages)
 	r.bytes = min(r.bytes+int64(m.Bytes), wire.CreditBytes)
 	r.epochs, r.misses = withReceipts(epochsWithout(m.EpochLow, m.EpochHigh, without), r.receipts), 0
+	inherits := len(r.held) > 0
 	r.mu.Unlock()
-	r.tryStartRound()
+	if inherits || !r.group.waits.isDrained(r.mailbox.ID) {
+		r.tryStartRound()
+	}
 }
 
 // excludeEpoch keeps messages of a key epoch away from the receiver.

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"math"
 	"slices"
 	"sync"
 )
@@ -33,6 +34,11 @@ type line[T comparable] struct {
 	round uint64
 
 	readyBytes int64 // an estimate, as of the last lease
+
+	// These fields spare the log leases that would get nothing. They rely on outcomes being reported in its order.
+	drained bool   // the last lease has left nothing ready, and there was no wake since
+	leasing int    // how many lease commands are on their way
+	owed    uint64 // the ready messages of a wake that waits for the first of these commands
 }
 
 // fewLeft is the number of takers up to which searching a slice is cheaper than building a set.
@@ -111,6 +117,63 @@ func (w *waitList[T]) wake(mailbox [16]byte, ready uint64) {
 	w.wakeListed(mailbox, ready)
 }
 
+// wakeAfterLease is wake for messages that a completed command has made ready. A lease that is on its way follows that
+// command in the log, and may take them all. The takers are then woken only if it leaves some.
+func (w *waitList[T]) wakeAfterLease(mailbox [16]byte, ready uint64) {
+	if w.onWake != nil {
+		w.onWake(mailbox, ready)
+	}
+	w.mu.Lock()
+	l := w.by[mailbox]
+	waits := l != nil && l.leasing > 0
+	if waits {
+		l.drained = false
+		l.owed = ready
+	}
+	w.mu.Unlock()
+	if l != nil && !waits {
+		w.wakeListed(mailbox, ready)
+	}
+}
+
+// beginLease counts a lease command before it is proposed. Pass the result to endLease, also after a failure.
+func (w *waitList[T]) beginLease(mailbox [16]byte) *line[T] {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	l := w.by[mailbox]
+	if l != nil {
+		l.leasing++
+	}
+	return l
+}
+
+// readyUnknown stands for the ready messages after a lease command that has failed.
+const readyUnknown = math.MaxUint64
+
+// endLease records how many ready messages a lease command has left, and makes up for a wake that has waited for it.
+func (w *waitList[T]) endLease(mailbox [16]byte, l *line[T], ready uint64) {
+	if l == nil {
+		return
+	}
+	w.mu.Lock()
+	owed := min(l.owed, ready)
+	l.leasing--
+	l.owed = 0
+	l.drained = ready == 0
+	w.mu.Unlock()
+	if owed > 0 {
+		w.wakeListed(mailbox, owed)
+	}
+}
+
+// isDrained reports whether a mailbox has nothing ready, so that its takers can wait for the next wake.
+func (w *waitList[T]) isDrained(mailbox [16]byte) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	l := w.by[mailbox]
+	return l != nil && l.drained
+}
+
 // hasTakers reports whether a mailbox has receivers in the list.
 func (w *waitList[T]) hasTakers(mailbox [16]byte) bool {
 	w.mu.Lock()
@@ -156,6 +219,7 @@ func (w *waitList[T]) wakeListed(mailbox [16]byte, ready uint64) {
 		return
 	}
 	l.round++
+	l.drained = false
 	all, round := l.takers(), l.round
 	w.mu.Unlock()
 	offerToTakers(all, round, ready)

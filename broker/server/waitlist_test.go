@@ -160,3 +160,35 @@ func TestLongLineOmitsTakersThatLeft(t *testing.T) {
 		}
 	}
 }
+
+func TestWakeWaitsForTheLeaseOnItsWay(t *testing.T) {
+	for name, tt := range map[string]struct {
+		left    uint64
+		asked   []string
+		drained bool
+	}{
+		"it takes all":  {0, nil, true},
+		"it leaves one": {1, []string{"a"}, false},
+		"it fails":      {readyUnknown, []string{"a", "b"}, false},
+	} {
+		w, box := newWaitList[*fakeTaker](), [16]byte{1}
+		var asked []string
+		for _, name := range []string{"a", "b", "c"} {
+			w.join(box, &fakeTaker{name: name, want: 1, asked: &asked})
+		}
+		l := w.beginLease(box)
+		w.wakeAfterLease(box, 2)
+		if len(asked) > 0 {
+			t.Errorf("%s: %v were asked before the lease had ended", name, asked)
+		}
+		w.endLease(box, l, tt.left)
+		if !slices.Equal(asked, tt.asked) || w.isDrained(box) != tt.drained {
+			t.Errorf("%s: %v were asked, and drained is %v", name, asked, w.isDrained(box))
+		}
+		asked = nil
+		w.wakeAfterLease(box, 1)
+		if len(asked) != 1 || w.isDrained(box) {
+			t.Errorf("%s: the next wake has asked %v, and drained is %v", name, asked, w.isDrained(box))
+		}
+	}
+}

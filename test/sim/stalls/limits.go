@@ -8,7 +8,6 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/test/sim/world"
-	"github.com/sealmq/sealmq/wire"
 )
 
 // The scenarios of this file limit all workers of a mailbox together.
@@ -51,7 +50,7 @@ func (q *queue) drainThroughFailover(jobs int, takes time.Duration) (failover ti
 	began := time.Now()
 	q.sleep(backlogLasts/4 + time.Duration(q.rng.Int64N(int64(backlogLasts/2))))
 
-	leader := q.world.Leader(1 + int(wire.SlotOf(q.mailbox))*q.world.Groups()/wire.Slots)
+	leader := q.world.Leader(q.group())
 	failover = time.Now()
 	[]func(*world.Node){(*world.Node).Kill, (*world.Node).CutPower}[q.rng.IntN(2)](leader)
 	defer leader.Start()

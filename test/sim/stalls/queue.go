@@ -1,6 +1,7 @@
 package stalls
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -29,6 +30,7 @@ type job struct {
 	index           int
 	bad             bool
 	key             string
+	delay           time.Duration
 	runs            int
 	sent, completed time.Time
 }
@@ -44,6 +46,7 @@ type run struct {
 // A worker is a process on a host of its own that calls Work.
 type worker struct {
 	name    string
+	from    string // replaces that of the queue, if it is set
 	handle  handler
 	options []client.SubscribeOption
 	// restartAfter is how soon a supervisor restarts the worker after a time limit has stopped it. If it is 0, the
@@ -74,6 +77,9 @@ func (q *queue) sendJobs(n int, like job) (sent []*job) {
 	var options []client.SendOption
 	if like.key != "" {
 		options = append(options, client.OrderKey(like.key))
+	}
+	if like.delay != 0 {
+		options = append(options, client.After(like.delay))
 	}
 	for range n {
 		j := q.addJob(like)
@@ -106,9 +112,11 @@ func (q *queue) trickleJobs(n int, pause time.Duration) (sent []*job) {
 // startWorker runs a worker until the scene ends.
 func (q *queue) startWorker(name string, handlers int, handle handler, options ...client.SubscribeOption) *worker {
 	w := &worker{name: name, handle: handle, options: append(options, client.Concurrency(handlers))}
-	q.running.Go(func() { q.supervise(w) })
+	q.start(w)
 	return w
 }
+
+func (q *queue) start(w *worker) { q.running.Go(func() { q.supervise(w) }) }
 
 func (q *queue) supervise(w *worker) {
 	for {
@@ -134,7 +142,7 @@ func (q *queue) work(w *worker) error {
 		return err
 	}
 	defer c.Close()
-	return c.Work(q.ctx, q.from, func(ctx context.Context, m *client.Message) error {
+	return c.Work(q.ctx, cmp.Or(w.from, q.from), func(ctx context.Context, m *client.Message) error {
 		index, _ := strconv.Atoi(string(m.Body))
 		r := q.beginRun(w, index, m.Attempt)
 		err := w.handle(ctx, r.job)

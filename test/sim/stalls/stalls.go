@@ -1,4 +1,5 @@
-// Package stalls requires that good jobs keep completing beside bad jobs, bad workers, limits and full disks.
+// Package stalls requires that good jobs keep completing beside bad jobs, bad workers, limits and full disks, and that
+// idle workers are woken.
 //
 // A schedule plays every scenario of this file's table once, in random order, on a cluster without other traffic. A
 // scenario causes its trouble and lets it continue while it waits for the good jobs. It also fails if the trouble has
@@ -47,6 +48,15 @@ var scenarios = []scenario{
 	declare("max-leased holds through a failover", limitLeases),
 	declare("delivery-rate holds through a failover", limitRate),
 
+	declare("lone jobs take two log entries each", countEntriesOfLoneJobs),
+	declare("idle workers wake after a pause", wakeAfterPause),
+	declare("idle workers wake under limits", wakeUnderLimits),
+	declare("idle workers wake after delays", wakeAfterDelays),
+	declare("idle workers wake after an expired lease", wakeAfterExpiredLease),
+	declare("idle workers wake for freed keys and requeues", wakeForKeysAndRequeues),
+	declare("idle workers wake after a failover", wakeAfterFailover),
+	declare("idle workers wake for a new key epoch", wakeForNewEpoch),
+
 	declare("full disk is freed of dead segments", func(s *scene) error { return s.fillAndFreeDisk(inBlocks) }),
 	declare("full disk is freed between live messages", func(s *scene) error { return s.fillAndFreeDisk(interleaved) }),
 }
@@ -68,13 +78,13 @@ type scene struct {
 
 	fail    context.CancelCauseFunc // ends the scene from any goroutine
 	running sync.WaitGroup          // the goroutines that end with ctx
+	stuck   *time.Timer             // ends the scene after scenarioWithin
 }
 
 // Run plays the scenarios of the world's seed. It then fails the world with all those that have failed.
 func Run(w *world.World) {
-	c, err := connectService(w)
-	if err != nil {
-		w.Failf("cannot connect the service: %v", err)
+	if err := addService(w); err != nil {
+		w.Failf("cannot add the service: %v", err)
 		return
 	}
 	var failures error
@@ -84,7 +94,7 @@ func Run(w *world.World) {
 		}
 		name := scenarios[i].event.Name
 		w.Logf("begin: %s", name)
-		s := &scene{world: w, rng: w.Rand(name), client: c, prefix: fmt.Sprint(serviceName, ".scene-", i, ".")}
+		s := &scene{world: w, rng: w.Rand(name), prefix: fmt.Sprint(serviceName, ".scene-", i, ".")}
 		if err := s.perform(scenarios[i].play); err != nil {
 			w.Logf("failed: %s: %v", name, err)
 			failures = errors.Join(failures, fmt.Errorf("%s: %w", name, err))
@@ -99,22 +109,37 @@ func Run(w *world.World) {
 	}
 }
 
-func connectService(w *world.World) (*client.Client, error) {
-	id, err := w.NewIdentity(serviceName, pki.Service)
-	if err != nil {
-		return nil, err
+func addService(w *world.World) error {
+	if _, err := w.NewIdentity(serviceName, pki.Service); err != nil {
+		return err
 	}
-	if err := w.Grant(w.Context(), serviceName, "manage,send,receive", serviceName+".>"); err != nil {
-		return nil, err
+	return w.Grant(w.Context(), serviceName, "manage,send,receive", serviceName+".>")
+}
+
+// connectService gives the scene a new client.
+func (s *scene) connectService() (err error) {
+	s.client, err = s.world.Identity(serviceName).Connect(s.world.Context())
+	return err
+}
+
+// hop lets d pass while the nodes are down, which starts a clock hold. It closes all clients.
+func (s *scene) hop(d time.Duration) error {
+	s.stuck.Reset(d + scenarioWithin)
+	if err := s.world.Hop(s.ctx, d); err != nil {
+		return err
 	}
-	return id.Connect(w.Context())
+	return s.connectService()
 }
 
 // perform plays a scenario, and then stops its workers and deletes its mailboxes.
 func (s *scene) perform(play func(*scene) error) error {
+	if err := s.connectService(); err != nil {
+		return err
+	}
+	defer func() { s.client.Close() }()
 	s.ctx, s.fail = context.WithCancelCause(s.world.Context())
-	stuck := time.AfterFunc(scenarioWithin, func() { s.fail(fmt.Errorf("it has not ended after %v", scenarioWithin)) })
-	defer stuck.Stop()
+	s.stuck = time.AfterFunc(scenarioWithin, func() { s.fail(fmt.Errorf("it has not ended after %v", scenarioWithin)) })
+	defer s.stuck.Stop()
 	err := play(s)
 	if cause := context.Cause(s.ctx); cause != nil {
 		err = cause

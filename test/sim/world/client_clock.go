@@ -26,10 +26,15 @@ func (w *World) ConnectLasting(ctx context.Context, o client.Options) (*client.C
 }
 
 func (w *World) connectWithRig(ctx context.Context, r *rig.Rig, o client.Options) (*client.Client, error) {
+	defer w.InstallClientRig(r)()
+	return client.Connect(ctx, o)
+}
+
+// InstallClientRig gives a rig to all clients that connect until remove is called.
+func (w *World) InstallClientRig(r *rig.Rig) (remove func()) {
 	r.Fault = func(string, uint8) (uint16, bool) { return 0, false }
 	// A client looks for its rig once, by the addresses of the nodes. The nodes look by the cluster's ID.
-	defer rig.Install(r, w.Members()[0].Client)()
-	return client.Connect(ctx, o)
+	return rig.Install(r, w.Members()[0].Client)
 }
 
 func (w *World) awaitEndOfHop() {
