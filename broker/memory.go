@@ -9,15 +9,16 @@ import (
 )
 
 // MemoryBytes is divided into eighths. The functions below assign seven of them; the last one is for the mailboxes
-// that machines have packed. Rows and outcomes on their way, and the keyed ids that a node remembers, come on top of
-// MemoryBytes.
+// and the queues of ordering keys that machines have packed. Rows and outcomes on their way, and the keyed ids that a
+// node remembers, come on top of MemoryBytes.
 
 // nodeMemory returns the limits of the node's caches and proposals.
 func (o *Options) nodeMemory() node.Memory {
 	eighth := o.MemoryBytes / 8 // the log gets two eighths: with one or three, a node is slower
 	return node.Memory{
-		Entries: 2 * eighth, Mailboxes: eighth / int64(o.Groups), Proposals: eighth / int64(o.Groups+1),
-		KeyedIDs: o.keyedBytes(), KeyedShare: share.Percent(o.SharePercent),
+		Entries: 2 * eighth, Proposals: eighth / int64(o.Groups+1),
+		Mailboxes: cmp.Or(o.Testing.MailboxBytes, eighth/int64(o.Groups)),
+		KeyedIDs:  o.keyedBytes(), KeyedShare: share.Percent(o.SharePercent),
 	}
 }
 

@@ -121,6 +121,7 @@ type Options struct {
 type Testing struct {
 	node.Testing
 	KeyedBytes       int64                                 // memory for idempotency keys, instead of MemoryBytes
+	MailboxBytes     int64                                 // memory for each group's cache of mailboxes
 	CertificatesLook time.Duration                         // interval between checks of the certificates
 	FileLimit        func() int                            // replaces the process's limit on open files
 	WrapMail         func(server.Mail) server.Mail         // wraps each mail group that the server uses

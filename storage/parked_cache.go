@@ -1,8 +1,11 @@
 package storage
 
 import (
+	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
+	"maps"
 
 	"github.com/cockroachdb/pebble/v2"
 )
@@ -16,18 +19,29 @@ type ParkedCache struct {
 	reader       Reader
 	runs         map[runID]*parkedRun
 	bytes, limit int
+	counted      int // how many runs were added since the lookups were last forgotten
 	message      Parked
 
-	// hashed finds the rows whose keys are hashes. Every file of L0 may have such a row, and an iterator keeps the
-	// files open from one lookup to the next. It is nil until needed.
-	hashed *pebble.Iterator
-	key    [maxKey]byte
+	// iterators find single rows that lie anywhere in a table. Every file of L0 may have such a row, and an iterator
+	// keeps the table's files open from one lookup to the next. Each is nil until needed.
+	iterators [3]*pebble.Iterator
+	singles   int // how many messages were looked up one by one since the last release
+	key       [maxKey]byte
 }
+
+// These are the indexes of ParkedCache.iterators.
+const (
+	inHashed   = iota // the rows whose keys are hashes
+	inMessages        // the rows of parked messages
+	inQueues          // the index ParkedByKey
+)
 
 const (
 	runSeqs = 512
 	// loadAfter is the number of lookups in a run, or in the one before it, after which the run is read.
 	loadAfter = 8
+	// iterateAfter is the number of single messages after which an iterator costs less than further lookups.
+	iterateAfter = 4
 	// maxRuns limits the runs whose lookups are counted, so that scattered lookups never reach loadAfter.
 	maxRuns = 128
 	// runIndexBytes is the memory of a loaded run without its rows.
@@ -52,33 +66,68 @@ func (r *parkedRun) row(seq uint64) []byte {
 	return r.rows[r.starts[seq%runSeqs]:r.starts[seq%runSeqs+1]]
 }
 
-// NewParkedCache returns a cache that exceeds limitBytes by at most one run.
+// NewParkedCache returns a cache that exceeds limitBytes by at most one run. With a limit of 0, it loads none.
 func NewParkedCache(r Reader, limitBytes int) *ParkedCache {
 	return &ParkedCache{reader: r, runs: map[runID]*parkedRun{}, limit: limitBytes}
 }
 
 // Release lets go of the store's files and memtables, and keeps the runs. Call it after each series of lookups.
 func (c *ParkedCache) Release() {
-	if c.hashed != nil {
-		_ = c.hashed.Close() // The lookup that met an error has returned it.
-		c.hashed = nil
+	c.singles = 0
+	for i, iter := range c.iterators {
+		if iter != nil {
+			_ = iter.Close() // The lookup that met an error has returned it.
+			c.iterators[i] = nil
+		}
 	}
+}
+
+// openIterator returns one of the iterators, and opens it on first use.
+func (c *ParkedCache) openIterator(which int) (iter *pebble.Iterator, err error) {
+	if c.iterators[which] == nil {
+		c.iterators[which], err = c.reader.state.NewIter(mostlyAbsent)
+	}
+	return c.iterators[which], err
+}
+
+// getRow looks up a row through one of the iterators, and passes it to decode.
+func (c *ParkedCache) getRow(which int, k key, decode func(row []byte) error) error {
+	iter, err := c.openIterator(which)
+	if err != nil {
+		return err
+	}
+	return seekRow(iter, k, decode)
 }
 
 // Clear releases and empties the cache.
 func (c *ParkedCache) Clear() {
 	c.Release()
+	c.dropRuns()
+}
+
+func (c *ParkedCache) dropRuns() {
 	clear(c.runs)
 	c.bytes = 0
+	c.counted = 0
+}
+
+// forgetLookups drops the runs that are not loaded.
+func (c *ParkedCache) forgetLookups() {
+	maps.DeleteFunc(c.runs, func(_ runID, run *parkedRun) bool { return run.starts == nil })
+	c.counted = 0
 }
 
 // findRun counts a lookup, and returns its run. It returns nil if the run is not worth loading yet.
 func (c *ParkedCache) findRun(id runID) (*parkedRun, error) {
+	if c.limit == 0 {
+		return nil, nil
+	}
 	run := c.runs[id]
 	if run == nil {
-		if len(c.runs) >= maxRuns {
-			c.Clear()
+		if c.counted == maxRuns {
+			c.forgetLookups()
 		}
+		c.counted++
 		run = new(parkedRun)
 		c.runs[id] = run
 	}
@@ -91,7 +140,7 @@ func (c *ParkedCache) findRun(id runID) (*parkedRun, error) {
 		return nil, nil
 	}
 	if c.bytes > c.limit {
-		c.Clear()
+		c.dropRuns()
 		c.runs[id] = run
 	}
 	if before != nil {
@@ -146,14 +195,66 @@ func (c *ParkedCache) Parked(number, seq uint64) (*Parked, error) {
 	if run != nil {
 		return c.decodeRow(run, seq)
 	}
-	c.message, err = c.reader.Parked(number, seq)
-	return &c.message, err
+	c.singles++
+	if c.singles <= iterateAfter {
+		c.message, err = c.reader.Parked(number, seq)
+		return &c.message, err
+	}
+	c.message.Seq = seq
+	k := c.reader.key(c.key[:], tableParked).u64(number).u64(seq)
+	return &c.message, c.getRow(inMessages, k, c.message.decode)
 }
 
 // OrderKey is like [Reader.OrderKey].
 func (c *ParkedCache) OrderKey(number uint64, key [8]byte) (row OrderKey, err error) {
 	err = c.getHashed(tableOrderKey, number, key[:], row.decode)
 	return row, err
+}
+
+// QueueStart returns the row of an ordering key, and fills seqs with the start of its queue. It is fastest for keys in
+// ascending order.
+func (c *ParkedCache) QueueStart(number uint64, key [8]byte, seqs []uint64) (OrderKey, []uint64, error) {
+	row, err := c.OrderKey(number, key)
+	if err != nil {
+		return row, nil, err
+	}
+	seqs = seqs[:min(uint64(len(seqs)), row.Count)]
+	seqs[0] = row.First
+	if len(seqs) == 1 {
+		return row, seqs, nil
+	}
+	queued, err := c.openIterator(inQueues)
+	if err != nil {
+		return row, nil, err
+	}
+	from := c.reader.key(c.key[:], tableParkedOrder).parked(number, KeyIndex(key, row.First+1))
+	prefix := from[:len(from)-8]
+	for i := 1; i < len(seqs); i++ {
+		var ok bool
+		if i == 1 {
+			ok = queued.SeekGE(from)
+		} else {
+			ok = queued.Next()
+		}
+		if !ok || len(queued.Key()) != len(from) || !bytes.HasPrefix(queued.Key(), prefix) {
+			return row, nil, cmp.Or(queued.Error(), wrapDamaged("queue of an ordering key", errValue))
+		}
+		seqs[i] = binary.BigEndian.Uint64(queued.Key()[len(prefix):])
+	}
+	return row, seqs, nil
+}
+
+// KeysFrom calls fn with the ordering key of each message in [first, last] that is in a key's queue.
+func (c *ParkedCache) KeysFrom(number, first, last uint64, fn func(key [8]byte)) error {
+	lower := c.reader.key(nil, tableParked).u64(number).u64(first)
+	upper := c.reader.key(nil, tableParked).u64(number).u64(last)
+	return c.reader.scan(lower, prefixEnd(upper), func(_, row []byte) error {
+		err := c.message.decode(row)
+		if err == nil && c.message.isQueued() {
+			fn(c.message.Rules.Key)
+		}
+		return err
+	})
 }
 
 // ParkedByID is like [Reader.ParkedByID].
@@ -165,16 +266,9 @@ func (c *ParkedCache) ParkedByID(number uint64, id [16]byte) (seq uint64, err er
 	return seq, err
 }
 
-// getHashed looks up a mailbox's row whose key ends in a hash, through an iterator that stays open for later lookups,
-// and passes it to decode.
-func (c *ParkedCache) getHashed(table byte, number uint64, hash []byte, decode func(row []byte) error) (err error) {
-	if c.hashed == nil {
-		c.hashed, err = c.reader.state.NewIter(mostlyAbsent)
-		if err != nil {
-			return err
-		}
-	}
-	return seekRow(c.hashed, c.reader.key(c.key[:], table).u64(number).bytes(hash), decode)
+// getHashed looks up a mailbox's row whose key ends in a hash, and passes it to decode.
+func (c *ParkedCache) getHashed(table byte, number uint64, hash []byte, decode func(row []byte) error) error {
+	return c.getRow(inHashed, c.reader.key(c.key[:], table).u64(number).bytes(hash), decode)
 }
 
 // ParkedFrom is like [Reader.ParkedFrom].

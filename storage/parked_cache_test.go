@@ -64,5 +64,6 @@ func TestParkedCacheAgreesWithReader(t *testing.T) {
 		if c.bytes == 0 {
 			t.Error("no run was loaded")
 		}
+		c.Release()
 	}
 }

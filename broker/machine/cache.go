@@ -16,6 +16,8 @@ const (
 	defaultCacheBytes = 16 << 20
 	// parkedCacheShare limits the rows that are read ahead between two writes to a fraction of that size.
 	parkedCacheShare = 4
+	// Packed mailboxes and packed queues share a budget of that size too. The queues get at most this many quarters.
+	packedQueueQuarters = 3
 	// receivingWrites is for how many writes after a lease a mailbox counts as one that somebody receives from.
 	receivingWrites = 32
 )
@@ -88,11 +90,11 @@ func (c *cache) unlink(mb *mailbox) {
 
 // afterWrite frees the memory that a mailbox no longer needs once its rows are written, and updates its cost in the
 // cache. It evicts a mailbox that has never had a message.
-func (c *cache) afterWrite(mb *mailbox) {
+func (c *cache) afterWrite(mb *mailbox, queues *packedQueues) {
 	mb.touched = false
 	mb.parked.afterWrite(mb.queue.next)
 	mb.retained = nil
-	mb.order.afterWrite()
+	mb.order.afterWrite(mb.number, c.countCachedKeys(), queues)
 	if mb.queue.next == 1 {
 		c.remove(mb) // never used yet; there may be hundreds of thousands like it
 		return
@@ -103,6 +105,9 @@ func (c *cache) afterWrite(mb *mailbox) {
 	mb.cost = mb.estimateMemory()
 	c.cost += mb.cost
 }
+
+// countCachedKeys returns how many queues of ordering keys a mailbox may have before it packs the unused ones.
+func (c *cache) countCachedKeys() int { return c.limit / bytesPerCachedKey }
 
 // mailboxByID returns a mailbox by its id, or nil if there is none.
 func (m *Mail) mailboxByID(id [16]byte) *mailbox {
@@ -182,7 +187,9 @@ func (m *Mail) shrinkCache() {
 		m.cache.remove(mb)
 		m.packing = mb.appendPacked(m.packing[:0])
 		m.packed.put(mb.row.ID, bytes.Clone(m.packing))
+		mb.order.packQueues(mb.number, &m.queues)
 	}
+	m.packed.trim(m.queues.bytes)
 }
 
 // packed holds mailboxes that have left the cache, in the encoding of their rows, which takes a sixth of the memory.
@@ -199,16 +206,23 @@ const packedCost = 64
 
 func newPacked(limit int) packed { return packed{rows: map[[16]byte][]byte{}, limit: limit} }
 
-// put adds a mailbox. If there are then too many, it removes others. It may remove any of them, because mailboxes that
-// are used often are in the cache.
+// put adds a mailbox.
 func (p *packed) put(id [16]byte, rows []byte) {
 	p.rows[id] = rows
 	p.bytes += packedCost + cap(rows)
-	for other := range p.rows {
-		if p.bytes <= p.limit {
+}
+
+// trim removes mailboxes until they fit into the limit together with the packed queues. It may remove any of them,
+// because mailboxes that are used often are in the cache.
+func (p *packed) trim(queueBytes int) {
+	if p.bytes+queueBytes <= p.limit {
+		return
+	}
+	for id := range p.rows {
+		p.take(id)
+		if p.bytes+queueBytes <= p.limit {
 			return
 		}
-		p.take(other)
 	}
 }
 

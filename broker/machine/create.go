@@ -248,6 +248,9 @@ func (m *Mail) deleteMailbox(c *MailboxDelete, o *Outcome) {
 	mb.deleteRows(rows)
 	m.owners.add(m.names.hash(mb.row.Owner), -1)
 	m.cache.remove(mb)
+	if mb.features.Order.Keys > uint64(m.cache.countCachedKeys()) { // A few queues can wait until others push them out.
+		m.queues.dropMailbox(mb.number)
+	}
 	mb.deleted = true
 	m.byName[mb.row.Name] = false
 	m.deleted[mb.row.ID] = true

@@ -2,6 +2,7 @@ package machine
 
 import (
 	"encoding/binary"
+	"math/rand/v2"
 	"slices"
 	"testing"
 
@@ -9,8 +10,8 @@ import (
 )
 
 // backlogKinds are the workloads of a backlog. Each ordering key has four messages, which follow each other in "keys"
-// and are a quarter of the backlog apart in "scattered".
-var backlogKinds = []string{"plain", "priorities", "delays", "keys", "scattered", "requeued"}
+// and are a quarter of the backlog apart in "scattered". In "random", that is the average.
+var backlogKinds = []string{"plain", "priorities", "delays", "keys", "scattered", "random", "requeued"}
 
 // backlog fills one mailbox and drains it.
 type backlog struct {
@@ -43,8 +44,10 @@ func (b *backlog) item(i int) SendItem {
 		it.DueMillis = b.log.now + int64(100+i%400)
 	case "scattered":
 		key = i % (b.size / 4)
-		fallthrough
-	case "keys":
+	case "random":
+		key = int(rand.NewPCG(uint64(i), 0).Uint64() % uint64(b.size/4))
+	}
+	if b.kind == "keys" || b.kind == "scattered" || b.kind == "random" {
 		it.Rules = &storage.Rules{Ordered: true}
 		binary.BigEndian.PutUint64(it.Rules.Key[:], uint64(key)*0x9E3779B97F4A7C15)
 	}

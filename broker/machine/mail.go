@@ -81,6 +81,7 @@ func OpenMail(stores *storage.Stores, group uint16, cacheBytes int64) (*Mail, er
 		secrets: map[secretID]bool{}, secretsDeleted: map[[16]byte]bool{},
 	}
 	m.parkedRows = storage.NewParkedCache(b.reader, cache.limit/parkedCacheShare)
+	m.queues = newPackedQueues(cache.limit / 4 * packedQueueQuarters)
 	m.pending.since = m.now
 	m.mailboxesIndex.Store(m.inState.Index)
 	m.ownerBytes.reading = make(chan struct{}, 1)
@@ -263,7 +264,7 @@ func (m *Mail) afterWrite() {
 		m.ownerBytes.afterWrite(mb)
 		m.reportTraffic(mb)
 		if !mb.deleted {
-			m.cache.afterWrite(mb)
+			m.cache.afterWrite(mb, &m.queues)
 		}
 		m.touched[i] = nil
 	}

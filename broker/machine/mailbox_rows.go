@@ -26,6 +26,7 @@ type shared struct {
 	receipts   receipts
 	access     accessLog
 	parkedRows *storage.ParkedCache // as of the last write
+	queues     packedQueues
 
 	// Since the machine was opened: how many messages came with a shared body, and the size of these bodies.
 	sharers, sharedStored uint64

@@ -22,6 +22,7 @@ type ordering struct {
 	keys    map[[8]byte]*keyQueue // includes all keys that have changed since the last write or have a lease
 	filled  uint64                // how many of these queues are not empty
 	changed []*keyQueue           // since the last write
+	ahead   lookahead
 
 	// These fields describe the current command.
 	listed    bool        // the mailbox is in shared.ordered
@@ -41,8 +42,8 @@ const (
 	// resumeSteps limits how many dead letters a command passes, and how many expired messages it removes from the
 	// front of queues, in one mailbox. Later commands continue the work.
 	resumeSteps = 1024
-	// cachedKeys is the number of queues above which a mailbox removes the unused ones from memory.
-	cachedKeys = 4096
+	// A mailbox packs its unused queues once it has one for every bytesPerCachedKey of the cache.
+	bytesPerCachedKey = 2 << 10
 	// keyCost is the approximate memory of a queue, without its sequence numbers.
 	keyCost = 200
 )
@@ -78,23 +79,36 @@ func (mb *mailbox) keyQueueOf(rows mailboxRows, key [8]byte) *keyQueue {
 	if q != nil {
 		return q
 	}
-	q = &keyQueue{key: key, unread: math.MaxUint64}
+	q = newKeyQueue(key)
 	if order.filled < mb.features.Order.Keys {
-		if row, err := rows.parkedRows.OrderKey(rows.mailbox, key); rows.foundRow(err) {
-			q.stored = row
-			q.count = row.Count
-			q.seqs = []uint64{row.First}
-			q.unread = row.First + 1
-			q.dead = row.Dead
-			q.stalledUntil = row.StalledUntil
-			order.filled++
-			if mb.features.Spilled.Messages > 0 {
-				q.loadSpilled(rows)
-			}
-		}
+		order.loadQueue(rows, q)
+	}
+	if q.count > 0 && mb.features.Spilled.Messages > 0 {
+		q.loadSpilled(rows)
 	}
 	order.keys[key] = q
 	return q
+}
+
+// loadQueue fills a new queue from its packed copy or from the store. The queue stays empty if neither has it.
+func (order *ordering) loadQueue(rows mailboxRows, q *keyQueue) {
+	row, seqs := rows.queues.take(rows.mailbox, q.key, q.seqs)
+	if row.Count == 0 {
+		var err error
+		row, err = rows.parkedRows.OrderKey(rows.mailbox, q.key)
+		if !rows.foundRow(err) {
+			return
+		}
+		seqs = append(seqs, row.First)
+		order.ahead.found++
+	}
+	q.stored = row
+	q.count = row.Count
+	q.seqs = seqs
+	q.unread = seqs[len(seqs)-1] + 1
+	q.dead = row.Dead
+	q.stalledUntil = row.StalledUntil
+	order.filled++
 }
 
 // keyQueueFor returns the queue of a message that has an ordering key. The message may keep it, because no message in
@@ -279,6 +293,7 @@ func (m *Mail) resumeOrder(o *Outcome) {
 		order := mb.order
 		if !mb.deleted && m.err == nil {
 			mb.resumeOrder(m.rowsOf(mb.number))
+			mb.stepLookahead(m.rowsOf(mb.number))
 			ready, due := mb.countReady(), mb.countDue()
 			// If a strict mailbox has lost its first message, the next one may be for a receiver with other keys.
 			more := ready > 0 && (order.freed || due > order.dueBefore || mb.settings.strict && due < order.dueBefore)
@@ -427,6 +442,7 @@ func (order *ordering) writeRows(rows mailboxRows) {
 	if order == nil {
 		return
 	}
+	slices.SortFunc(order.changed, compareKeyQueues) // This spares the memtable most of its searches.
 	for _, q := range order.changed {
 		row := storage.OrderKey{Count: q.count, Dead: q.dead, StalledUntil: q.stalledUntil}
 		if q.count > 0 {
@@ -439,16 +455,18 @@ func (order *ordering) writeRows(rows mailboxRows) {
 	}
 }
 
-// afterWrite is called when the store has everything. It removes from memory what is unlikely to be needed soon.
-func (order *ordering) afterWrite() {
+// afterWrite is called when the store has everything. If the mailbox has more than maxKeys queues, it packs those that
+// are unlikely to be needed soon.
+func (order *ordering) afterWrite(mailbox uint64, maxKeys int, packed *packedQueues) {
 	if order == nil {
 		return
 	}
-	if len(order.keys) > cachedKeys {
+	if len(order.keys) > maxKeys {
 		maps.DeleteFunc(order.keys, func(_ [8]byte, q *keyQueue) bool {
 			unused := len(q.leased) == q.spilled && (!q.changed || q.count == 0)
 			if unused && q.count > 0 {
 				order.filled--
+				packed.put(mailbox, q.key, q.stored, q.seqs)
 			}
 			return unused
 		})
@@ -459,10 +477,23 @@ func (order *ordering) afterWrite() {
 	order.changed = slices.Delete(order.changed, 0, len(order.changed))
 }
 
+// packQueues packs all queues of a mailbox that leaves the cache.
+func (order *ordering) packQueues(mailbox uint64, packed *packedQueues) {
+	if order == nil {
+		return
+	}
+	for _, q := range order.keys {
+		if q.count > 0 {
+			packed.put(mailbox, q.key, q.stored, q.seqs)
+		}
+	}
+}
+
 func (order *ordering) estimateMemory() (cost int) {
 	if order == nil {
 		return 0
 	}
+	cost = 8 * cap(order.ahead.keys)
 	for _, q := range order.keys {
 		cost += keyCost + 8*cap(q.seqs)
 	}

@@ -30,6 +30,7 @@ func (op *leasing) pickOrdered() {
 	} else if mb.counts.parked.Behind > 0 {
 		op.pickBehind()
 	}
+	order.ahead.noteLease(op.highest, op.leased)
 }
 
 // expireSpan removes or dead-letters expired messages that the lease command has found. It ends the command if one of

@@ -1,6 +1,8 @@
 package machine
 
 import (
+	"cmp"
+	"encoding/binary"
 	"fmt"
 	"math"
 	"slices"
@@ -32,6 +34,19 @@ type keyQueue struct {
 	resuming  bool   // the next move is that of moveInKey
 	cut       uint64 // the lowest number that was returned from the lease, or 0
 	displaced uint64 // the message that was first until a requeued dead letter went ahead of it, or 0
+
+	room [5]uint64 // for seqs and leased, so that a short queue needs a single allocation
+}
+
+func newKeyQueue(key [8]byte) *keyQueue {
+	q := &keyQueue{key: key, unread: math.MaxUint64}
+	q.seqs = q.room[:0:4]
+	q.leased = q.room[4:4]
+	return q
+}
+
+func compareKeyQueues(a, b *keyQueue) int {
+	return cmp.Compare(binary.BigEndian.Uint64(a.key[:]), binary.BigEndian.Uint64(b.key[:]))
 }
 
 // keyReadAhead is how many sequence numbers a queue reads at a time, and how many it keeps in memory after a write.

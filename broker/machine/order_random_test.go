@@ -33,7 +33,7 @@ func runOrderRandom(t *testing.T) {
 	for seed := range testkit.Size(t, 2, 12, 400) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
-			w := newOrderWorld(t, uint64(seed))
+			w := newOrderWorld(t, uint64(seed), newMail(t))
 			for range testkit.Size(t, 400, 1_500, 1_500) {
 				w.apply(w.command())
 			}
@@ -58,6 +58,8 @@ type orderWorld struct {
 	boxes   [orderBoxes]orderView
 	ids     uint64
 	sqs     bool
+
+	keys, depth int // of a mailbox; it gets no further messages while it is that deep
 }
 
 // orderView is a mailbox as its rows describe it.
@@ -84,8 +86,9 @@ type orderMessage struct {
 func (m *orderMessage) leased() bool { return m.lease != [8]byte{} }
 func (m *orderMessage) free() bool   { return !m.leased() && m.Dead == 0 && m.DueMillis == 0 }
 
-func newOrderWorld(t *testing.T, seed uint64) *orderWorld {
-	w := &orderWorld{Rand: rand.New(rand.NewPCG(seed, 2)), t: t, m: newMail(t), entries: testLog{now: testNow}}
+func newOrderWorld(t *testing.T, seed uint64, m *Mail) *orderWorld {
+	w := &orderWorld{Rand: rand.New(rand.NewPCG(seed, 2)), t: t, m: m, entries: testLog{now: testNow}}
+	w.keys, w.depth = 4, 60
 	w.sqs = seed%2 == 1
 	w.log.sums = map[uint64][32]byte{}
 	w.m.OnChecksum(func(index uint64, rows storage.Reader, done io.Closer) {
@@ -120,7 +123,7 @@ func (w *orderWorld) command() command {
 		return w.sqsCommand(n, lease)
 	}
 	switch c := w.IntN(200); {
-	case c < 32 && len(w.boxes[n].messages) < 60:
+	case c < 32 && len(w.boxes[n].messages) < w.depth:
 		return w.send(box, 1+w.IntN(12))
 	case c < 36:
 		return &Fanout{Shared: []byte("shared"), Sends: []Send{*w.send(boxID(0), 1), *w.send(boxID(1), 1)}}
@@ -220,7 +223,7 @@ func (w *orderWorld) send(box [16]byte, size int) *Send {
 		if w.IntN(12) == 0 {
 			it.DueMillis = w.entries.now + w.Int64N(10_000)
 		}
-		if key := byte(w.IntN(6)); key > 1 {
+		if key := byte(w.IntN(2 + w.keys)); key > 1 {
 			it.Rules = &storage.Rules{Ordered: true, Key: [8]byte{key}}
 		} else if w.IntN(10) == 0 {
 			it.Rules = &storage.Rules{Priority: storage.PriorityUrgent}

@@ -22,7 +22,13 @@ const (
 // Deep backlogs that a release has stored are drained in parts: one after the upgrade of each node, and the last one at
 // the new level. Old and new replicas must have the same rows in between.
 func TestBacklogsCrossAnUpgrade(t *testing.T) {
-	released, present := build(t, sourceOf(t, thirdRelease)), build(t, "../..")
+	for _, release := range []string{thirdRelease, sixthRelease} {
+		t.Run(release, func(t *testing.T) { drainAcrossUpgrade(t, release) })
+	}
+}
+
+func drainAcrossUpgrade(t *testing.T, release string) {
+	released, present := build(t, sourceOf(t, release)), build(t, "../..")
 	dir := filepath.Join(t.TempDir(), "cluster")
 	initialize(t, released, dir, 3)
 	c := openCluster(t, released, dir)
@@ -70,6 +76,10 @@ func newDeepBacklogs() []*deepBacklog {
 		mailbox: "prove.keys",
 		option:  func(n int) client.SendOption { return client.OrderKey(strconv.Itoa(n / 4)) },
 		classOf: func(n int) int { return n / 4 },
+	}, {
+		mailbox: "prove.scattered",
+		option:  func(n int) client.SendOption { return client.OrderKey(strconv.Itoa(n % backlogPart)) },
+		classOf: func(n int) int { return n % backlogPart },
 	}, {
 		mailbox: "prove.priorities",
 		option:  func(n int) client.SendOption { return client.WithPriority(priorities[n%3]) },

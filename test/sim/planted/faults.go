@@ -270,6 +270,21 @@ var faults = []fault{
 			"_ = t.Messages"),
 	},
 	{
+		// A wake leaves the mailbox marked as drained, so that a worker's credit asks for nothing.
+		name: "drained-after-wake", profile: "stalls",
+		symptom: "good jobs were complete",
+		edits: []overlay.Edit{
+			{File: "broker/server/waitlist.go", Old: "drained = ready == 0", New: "drained = l.drained || ready == 0"},
+			{File: "broker/server/waitlist.go", Old: "\tl.round++\n\tl.drained = false\n", New: "\tl.round++\n"},
+		},
+	},
+	{
+		// The packed copy of an ordering key's queue stays while the queue changes.
+		name:    "stale-packed-queue",
+		symptom: "checksum|queue of an ordering key",
+		edits:   replace("broker/machine/order_packed.go", "\tb.remove(at)\n\tp.freeIfEmpty(place)\n", "\n"),
+	},
+	{
 		// A publish takes the recent list for the present one.
 		name: "recent-list-only", profile: "topics",
 		symptom: "a subscriber gets every message",

@@ -28,6 +28,10 @@ const (
 	restartAfter = 5 * time.Second
 )
 
+// mailboxCaches are the sizes from which each node draws that of its mailbox caches: the usual one, none, and three
+// that hold only a few queues of ordering keys. The replicas' checksums must be equal all the same.
+var mailboxCaches = []int64{0, 1, 1_000, 4_000, 16_000}
+
 // Node is a machine that runs a broker under a supervisor. Stop, Kill and CutPower each hold the node down until a
 // matching call of Start, so that overlapping faults do not end each other.
 type Node struct {
@@ -68,6 +72,7 @@ func newNode(w *World, dir string, options broker.Options, disk *simdisk.Disk) *
 	o := &n.options
 	o.JournalSegmentBytes, o.JournalBytes, o.JournalGrace = SegmentBytes, JournalBytes, JournalGrace
 	o.BodyBytes, o.MemoryBytes = BodyBytes, memoryBytes
+	o.Testing.MailboxBytes = mailboxCaches[w.Rand("cache of "+options.Node).IntN(len(mailboxCaches))]
 	o.RaftTimeout = local.TimeoutAcross
 	o.Testing.ChecksumEvery = checksumEvery
 	o.Testing.Wall = func() time.Time { return time.Now().Add(time.Duration(n.clockAhead.Load())) }
