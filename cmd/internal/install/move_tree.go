@@ -31,12 +31,7 @@ func FindMovedTree(context string) string { return findMoved(filepath.Dir(contex
 
 // MoveTree moves a cluster's directory to [RenewTree] unless it is there, and leaves a link in its place. original is
 // the result of [FindMovedTree].
-func MoveTree(dir, original string) error {
-	if original != "" {
-		return os.RemoveAll(original)
-	}
-	return moveTree(dir, RenewTree)
-}
+func MoveTree(dir, original string) error { return moveTree(dir, original, RenewTree) }
 
 func isSameFile(a, b string) bool {
 	one, _ := os.Stat(a)
@@ -52,9 +47,9 @@ func findMoved(dir, to string) string {
 	return ""
 }
 
-func moveTree(from, to string) (err error) {
+func moveTree(from, original, to string) (err error) {
 	if isSameFile(from, to) {
-		return nil
+		return os.RemoveAll(original) // This does nothing for "".
 	}
 	if from, err = filepath.Abs(from); err != nil {
 		return err

@@ -77,6 +77,7 @@ func TestProductionPage(t *testing.T) {
 
 	s.rotateRootKey()
 	s.restoreCluster()
+	s.restoreAgain()
 	s.addNode()
 }
 

@@ -76,48 +76,42 @@ func (t *certificatesTask) inspect(ctx context.Context) (api.FinishStep, error) 
 	if waiting, found := t.findUnsettled(revocationsStep); found {
 		return waiting, nil
 	}
-	isConfirmed := t.isConfirmed(certificatesPart, gaps.items)
-	planned := describe(api.StepPlanned, "fetch %d certificate(s) that only the cluster has, and renew what is due",
-		gaps.unfetched)
+	missing, err := t.listOwnersWithoutCertificate(ctx)
 	switch {
-	case t.Yes && !t.isRenewed, isConfirmed:
-		return planned, nil
-	case t.lacking != nil:
-		return describe(api.StepWaiting, "%s", fail.Explain(t.lacking).Message), nil
+	case err != nil:
+		return api.FinishStep{}, err
+	case t.isConfirmed(certificatesPart, gaps.items):
+		return describe(api.StepPlanned, "confirm %d certificate(s), and renew what is due", len(gaps.items)), nil
+	case !t.isRenewed && (t.Yes || gaps.unfetched > 0 && len(gaps.items) == 0):
+		return describe(api.StepPlanned, "fetch %d certificate(s) that only the cluster has, and renew what is due",
+			gaps.unfetched), nil
 	case len(gaps.items) > 0:
 		return describeWaiting(t.adviseOnConfirming(), "%d certificate(s) are not renewed until you confirm them",
 			len(gaps.items)), nil
-	case !t.isRenewed:
-		return t.inspectOwners(ctx, planned, gaps)
+	case missing != nil:
+		return describeWaiting(missingAdvice, "these services own mailboxes, but have no certificate here: %s",
+			strings.Join(missing, ", ")), nil
+	case t.lacking != nil:
+		return describe(api.StepWaiting, "%s", fail.Explain(t.lacking).Message), nil
 	}
-	return describe(api.StepDone, "every certificate is known here, and renewed if it was due"), nil
+	return describe(api.StepDone, "no certificate waits, and every owner of a mailbox has one here"), nil
 }
 
-// inspectOwners ends the inspection for a plan, which cannot ask a renewal for the owners that have no certificate.
-func (t *certificatesTask) inspectOwners(ctx context.Context, planned api.FinishStep, gaps certificateGaps,
-) (api.FinishStep, error) {
-	if gaps.unfetched > 0 {
-		return planned, nil
-	}
-	missing, err := ask(ctx, t.finisher, t.listOwnersWithoutCertificate)
-	if len(missing) > 0 {
-		planned.Detail = "renew what is due. These owners of mailboxes need a certificate: " +
-			strings.Join(missing, ", ")
-		return planned, nil
-	}
-	return describe(api.StepDone, "every certificate is known here"), err
-}
+const missingAdvice = `copy each one's certificate or credentials file here, and run: sealmq renew FILE
+after a restore with --new-ca, repeat its sealmq service add with --reissue instead
+if it is no longer used, end its access: sealmq block NAME`
 
 // listOwnersWithoutCertificate returns the unblocked principals that have a mailbox, but no certificate here.
-func (t *certificatesTask) listOwnersWithoutCertificate(c *admin.Client, ctx context.Context) ([]string, error) {
-	known, err := c.Principals(ctx, "")
+func (t *certificatesTask) listOwnersWithoutCertificate(ctx context.Context) ([]string, error) {
+	known, err := t.askPrincipals(ctx)
 	if err != nil {
 		return nil, err
 	}
-	for block, err := range c.Blocks(ctx) {
-		if err != nil {
-			return nil, err
-		}
+	blocks, err := t.askBlocks(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, block := range blocks {
 		delete(known.ByName, block.Principal)
 	}
 	var missing []string

@@ -26,7 +26,6 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/sealmq/sealmq/client"
-	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/cmd/internal/command/backup"
 	"github.com/sealmq/sealmq/cmd/internal/command/cluster"
@@ -315,25 +314,4 @@ func (f *finisher) report(ctx context.Context) error {
 		return &fail.Error{Exit: fail.ExitFindings, Silent: true, Message: "something is wrong"}
 	}
 	return nil
-}
-
-// ask makes requests to the cluster, within --timeout.
-func ask[T any](ctx context.Context, f *finisher, request func(*admin.Client, context.Context) (T, error)) (T, error) {
-	ctx, cancel := f.Request(ctx)
-	defer cancel()
-	answer, err := request(admin.New(f.client), ctx)
-	return answer, fail.OperatorsOnly(err)
-}
-
-// askStatus returns the cluster's status, with the state of the backups that a quorum has confirmed.
-func (f *finisher) askStatus(ctx context.Context) (*client.Status, error) {
-	b, err := ask(ctx, f, (*admin.Client).CurrentBackups)
-	if err != nil {
-		return nil, err
-	}
-	now, err := ask(ctx, f, (*admin.Client).Status)
-	if err == nil {
-		now.Backups = b
-	}
-	return now, err
 }

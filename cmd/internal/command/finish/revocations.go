@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/cmd/internal/command/access"
 	"github.com/sealmq/sealmq/internal/sys/shell"
@@ -35,34 +34,30 @@ type revocations struct {
 }
 
 // findRevocations compares the cluster's blocks with the certificates that the cluster and the register know.
-func (f *finisher) findRevocations(ctx context.Context) (revocations, error) {
-	return ask(ctx, f, func(c *admin.Client, ctx context.Context) (r revocations, err error) {
-		blocks, err := client.Collect(c.Blocks(ctx))
-		if err != nil {
-			return r, err
+func (f *finisher) findRevocations(ctx context.Context) (r revocations, err error) {
+	blocks, err := f.askBlocks(ctx)
+	if err != nil {
+		return r, err
+	}
+	blockedBefore := map[string]time.Time{}
+	for _, b := range blocks {
+		blockedBefore[b.Principal] = b.Before
+	}
+	known, err := f.askPrincipals(ctx)
+	if err != nil {
+		return r, err
+	}
+	register := ca.OpenRegister(f.caDir)
+	for _, name := range f.listToRevoke() {
+		switch hasFormer, hasNew := f.classifyCertificates(name, blockedBefore[name], register, known); {
+		case !blockedBefore[name].Before(f.restored):
+		case !hasNew:
+			r.due = append(r.due, name)
+		case hasFormer:
+			r.mixed = append(r.mixed, name)
 		}
-		register := ca.OpenRegister(f.caDir)
-		for _, name := range f.listToRevoke() {
-			var blockedBefore time.Time
-			if i := slices.IndexFunc(blocks, func(b client.Block) bool { return b.Principal == name }); i >= 0 {
-				blockedBefore = blocks[i].Before
-			}
-			if !blockedBefore.Before(f.restored) {
-				continue
-			}
-			known, err := c.Principals(ctx, name)
-			if err != nil {
-				return r, err
-			}
-			switch hasFormer, hasNew := f.classifyCertificates(name, blockedBefore, register, known); {
-			case !hasNew:
-				r.due = append(r.due, name)
-			case hasFormer:
-				r.mixed = append(r.mixed, name)
-			}
-		}
-		return r, nil
-	})
+	}
+	return r, nil
 }
 
 // classifyCertificates reports whether a principal has an unblocked certificate of the former cluster, and whether it
