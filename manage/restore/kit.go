@@ -121,12 +121,7 @@ func (k *KitWriter) assembleKit(ctx context.Context) (_ *backup.Kit, d api.Backu
 				"wait a minute. Nothing was written",
 		}
 	}
-	kit.StoreCA, err = readStoreCA(k.StoreCA, kit.Destination)
-	if err != nil && k.StoreCA == "" && k.Former != nil &&
-		destination.CAFile(k.Former.Destination) == destination.CAFile(kit.Destination) {
-		kit.StoreCA, err = k.Former.StoreCA, nil
-	}
-	if err != nil {
+	if kit.StoreCA, err = k.chooseStoreCA(kit.Destination); err != nil {
 		return nil, d, err
 	}
 	certificates, unread := files.AddIssued(k.CA)
@@ -148,6 +143,19 @@ func (k *KitWriter) assembleKit(ctx context.Context) (_ *backup.Kit, d api.Backu
 		Kind: "BackupKit", File: k.File, Time: api.Time(kit.Made), Cluster: now.Cluster, Destination: kit.Destination,
 		Signer: kit.Signer.String(), Head: kit.Head.String(), Members: kit.Members, Certificates: certificates,
 	}, nil
+}
+
+// chooseStoreCA returns the certificates with which a kit reaches its destination. A machine that was set up from the
+// former kit may have them only there.
+func (k *KitWriter) chooseStoreCA(address string) ([]byte, error) {
+	text, err := readStoreCA(k.StoreCA, address)
+	if k.StoreCA != "" || k.Former == nil || err == nil && text != nil {
+		return text, err
+	}
+	if destination.Shown(k.Former.Destination) == destination.Shown(address) && k.Former.StoreCA != nil {
+		return k.Former.StoreCA, nil
+	}
+	return nil, err
 }
 
 // readStoreCA returns the certificates in the file of --store-ca or else of the destination's ca=, if there is one.

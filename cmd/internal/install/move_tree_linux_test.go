@@ -14,7 +14,8 @@ func TestMoveTreeResumes(t *testing.T) {
 			echo context >prod/context.toml; ln -s ca/key prod/link; cp -a prod wanted;`
 		copied = "cp -a prod job/cluster;"
 		link   = `ln -s "$PWD/job/cluster" `
-		isDone = `test -L prod; diff -r wanted prod/; test -L prod/link; test "$(echo * job/*)" = 'job prod wanted job/cluster'
+		isDone = `test -L prod; diff -r wanted prod/; test -L prod/link
+			test "$(echo * job/*)" = 'job prod wanted job/cluster'
 			test "$(stat -c '%a %Y' prod/ca/key)" = "$(stat -c '%a %Y' wanted/ca/key)"`
 		isKept = "test ! -L prod; diff -r wanted prod"
 	)
@@ -29,7 +30,7 @@ func TestMoveTreeResumes(t *testing.T) {
 		"exchanged":   {before: copied + "mv prod prod.moved; rm -r prod.moved/ca;" + link + "prod", after: isDone},
 		"finished":    {before: copied + "rm -r prod;" + link + "prod", after: isDone},
 
-		"changed since the copy": {copied + "echo new >job/cluster/ca/name", isKept + "; test -e job/cluster/ca/name", true},
+		"changed since the copy": {copied + "echo new >job/cluster/name", isKept + "; ls job/cluster/name", true},
 		"another prod.moved":     {"mkdir prod.moved", isKept + "; test -d prod.moved", true},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -50,8 +50,9 @@ func (s site) restoreAgain() {
 	const session = "export $(cat verify.env) SEALMQ_CONTEXT=~/prod/context.toml\n"
 	finish := s.Find(commands, `(sealmq backup finish.*)`)
 	s.run("ca", session+s.Find(commands, `(?s)(sealmq backup restore.*?backup open.*?\n)`)+finish+" >plan; cat plan",
-		`(?s)later +may own.*`)
+		`later +may own`)
 	s.run("ca", "grep -o 'mv -T .*' plan | sh -ex", `(?s)/etc/sealmq-verify.old.*/cluster.old`)
+	s.run("ca", session+"flock prod/nodes/n1/data/LOCK "+finish, `job renew +waiting .* a node runs from there`)
 	finish += " --confirm $(sed -n 's/.*add: --confirm //p' plan) --yes"
 
 	// A busy machine may kill the command late, so each pattern also matches the later lines.
@@ -69,7 +70,8 @@ func (s site) restoreAgain() {
 		}
 	}
 	s.run("ca", session+finish, `(?s)job renew +done.*the restore is finished`)
-	s.run("ca", session+"sealmq org ls; ls -d prod*; find prod/nodes -name 'data*'", `(?s)later.*\nprod\nprod.kit\n(prod.kit.\S+\n)+$`)
+	s.run("ca", session+"sealmq org ls; ls -d prod*; find prod/nodes -name 'data*'",
+		`(?s)later.*\nprod\nprod.kit\n(prod.kit.\S+\n)+$`)
 	s.run("ca", `systemctl start sealmq-verify; systemctl start sealmq-renew
 		! sealmq --context former-verify/context.toml --timeout 2s backup status`, `(?s)is intact.*blocked`)
 	s.run("ca", onCA+"sealmq backup finish", `the restore is finished`)
