@@ -367,7 +367,7 @@ func TestBrokenWorkerKillsNoGoodJobOnASharedConnection(t *testing.T) {
 			time.Sleep(2 * time.Second)
 			stop()
 		}
-		time.Sleep(10 * time.Second)
+		time.Sleep(time.Minute) // A job's delay has doubled with each of its tries in those 20 seconds.
 		if m := f.show(); f.countUndone() > 0 {
 			t.Errorf("good jobs are left: %+v", m)
 		}
