@@ -249,7 +249,8 @@ func (d *leaseDone) Done(o *machine.Outcome, err error) {
 	hadTurn := len(o.Deliveries) > 0 && !r.pull || len(o.Deliveries) == 0 && o.Ready > 0
 	r.group.waits.noteLease(r.mailbox.ID, r, estimateReadyBytes(o), hadTurn)
 	r.group.waits.endLease(r.mailbox.ID, r.line, o.Ready)
-	r.group.notePace(o) // Its timer may fire at once, and endLease must not mark the mailbox as drained after that.
+	// The pace timer may fire at once, and endLease must not mark the mailbox as drained after that.
+	r.group.notePace(o)
 	r.group.WakeReceivers(o) // The command may have removed expired messages that held up others.
 	r.group.deadlines.notePostponed(o)
 	if len(o.Deliveries) == 0 {
