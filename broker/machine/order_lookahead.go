@@ -28,6 +28,8 @@ const (
 	minWindow = 16
 	// creditPerMessage lets a lookahead finish a window while the receivers get a third of it.
 	creditPerMessage = 4
+	// maxSavedSteps bounds the credit, which the commands of one entry could otherwise spend at once.
+	maxSavedSteps = 4
 	// rowsPerCredit is how many messages can be listed in the time that it takes to read one queue.
 	rowsPerCredit = 16
 	// minFound is how many queues must have come from the store for another window to begin.
@@ -41,7 +43,7 @@ var maxStepCredit = 256
 func (a *lookahead) noteLease(highest uint64, messages int) {
 	if highest > 0 {
 		a.position = highest
-		a.credit = min(a.credit+creditPerMessage*messages, maxWindow)
+		a.credit = min(a.credit+creditPerMessage*messages, maxSavedSteps*maxStepCredit)
 	}
 }
 
