@@ -379,9 +379,10 @@ promises: python-tools client/typescript/node_modules/.package-lock.json ## for 
 	cd client/typescript && npx tsc && SEALMQ_RELEASE=1 node --test test/released.test.js
 	cd client/python && SEALMQ_RELEASE=1 '$(PACKAGE_ENV)/bin/python' -B -m pytest -q -p no:cacheprovider --noconftest tests/test_released.py
 
-rekeys: ## all interruptions of a change of keys, of which make test-full runs a minute, and a switch of 10,000 mailboxes
+rekeys: ## all interruptions of a change of keys and of a signing program, of which make test-full runs a share, and a switch of 10,000 mailboxes
 	$(TEST) -count=1 -run '^TestInterruptions$$' ./test/full/rekeytest -all
 	$(TEST) -count=1 -v -run '^TestSwitchFailsNoSend$$' ./test/full/rekeytest -mailboxes 10000
+	$(TEST) -count=1 ./cmd/sealmq/signertest -all
 
 claims: ## the tests of everything that docs/reference/threat-model.md says an adversary cannot do
 	@$(GO) test -count=1 -timeout 30m -v -run '^TestClaims$$' ./test/repo -claims

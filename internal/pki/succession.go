@@ -68,32 +68,41 @@ func AuthoritiesIn(dir string, kind Kind) (all []AuthorityInfo, err error) {
 	return all, nil
 }
 
-// AddSuccessor creates the successor of a CA in a directory, with the given key. The successor is trusted, but does not
-// sign yet.
-func AddSuccessor(dir string, kind Kind, key crypto.Signer) error {
+// Successor is the next CA of a directory, which has not been saved yet.
+type Successor struct {
+	dir     string
+	kind    Kind
+	present []*x509.Certificate
+	next    *Authority
+}
+
+// CreateSuccessor creates the successor of a CA in a directory, with the given key. It saves nothing.
+func CreateSuccessor(dir string, kind Kind, key crypto.Signer) (*Successor, error) {
 	certs, err := readCerts(CertFile(dir, kind))
 	if err != nil {
-		return err
-	}
-	if len(certs) > 1 {
-		return &FileError{CertFile(dir, kind), "already contains more than one CA"}
+		return nil, err
 	}
 	domain, err := authorityOf(certs[0])
 	if err != nil {
-		return &FileError{CertFile(dir, kind), err.Error()}
+		return nil, &FileError{CertFile(dir, kind), err.Error()}
 	}
-	successor, err := CreateAuthorityWithKey(kind, domain.Cluster, key)
+	next, err := CreateAuthorityWithKey(kind, domain.Cluster, key)
+	if err != nil {
+		return nil, err
+	}
+	return &Successor{dir, kind, certs, next}, nil
+}
+
+// Save adds the successor to its directory. It is then trusted, but does not sign yet.
+func (s *Successor) Save() error {
+	leaf, err := s.next.leaf(s.next.cert.Raw, s.next.key)
 	if err != nil {
 		return err
 	}
-	leaf, err := successor.leaf(successor.cert.Raw, successor.key)
-	if err != nil {
+	if err := durable.Replace(nextKeyFile(s.dir, s.kind), leaf.KeyPEM); err != nil {
 		return err
 	}
-	if err := durable.Replace(nextKeyFile(dir, kind), leaf.KeyPEM); err != nil {
-		return err
-	}
-	return writeAuthorities(dir, kind, certs[0], successor.cert)
+	return writeAuthorities(s.dir, s.kind, append(s.present, s.next.cert)...)
 }
 
 // Succeed makes a CA's successor the signing CA.

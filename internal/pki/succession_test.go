@@ -37,14 +37,19 @@ func TestSuccession(t *testing.T) {
 			t.Error("nobody succeeds")
 		}
 		key, _ := GenerateKey()
-		if err := AddSuccessor(ca, Client, key); err != nil {
+		successor, err := CreateSuccessor(ca, Client, key)
+		if err != nil {
+			t.Fatal(err)
+		}
+		states(Signs)
+		if err := successor.Save(); err != nil {
 			t.Fatal(err)
 		}
 		if a := states(Signs, Next); !a.Signed(old) {
 			t.Error("the successor signs at once")
 		}
-		if Retire(ca, Client) == nil || AddSuccessor(ca, Client, key) == nil {
-			t.Error("a step was left out, or done twice")
+		if Retire(ca, Client) == nil {
+			t.Error("a step was left out")
 		}
 		var a *Authority
 		if interrupted {

@@ -58,11 +58,16 @@ func (c KeyChoice) Probe() error {
 // IssueNode issues a key and a certificate for each of a node's three listeners. It writes them, with the CAs'
 // certificates, into tlsDir, and keeps copies of the issued certificates in the directory ca.
 func (a Authorities) IssueNode(caDir, tlsDir, node string, hosts []string) error {
-	for _, kind := range Kinds {
+	leaves := map[pki.Kind]pki.Leaf{}
+	for _, kind := range Kinds { // If one signature fails, no copy of another certificate may be left.
 		leaf, err := a[kind].IssueNode(node, hosts, 0)
 		if err != nil {
 			return err
 		}
+		leaves[kind] = leaf
+	}
+	for _, kind := range Kinds {
+		leaf := leaves[kind]
 		base := filepath.Join(tlsDir, string(kind))
 		if err := leaf.Save(base+".crt", base+".key"); err != nil {
 			return err
@@ -111,29 +116,22 @@ func issueIdentity(ca, dir, name string, role pki.Role, lifetime time.Duration, 
 		return err
 	}
 	a = a.Unattended(unattended)
-	if role == pki.Service {
-		o, err := OpenOrganisation(ca)
-		if err == nil {
-			a, err = o.PrepareAuthority(a, name, identityKeyIn(dir, name), r.Millis != 0, lifetime)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	issue := a.Replacing(r).IssueService
+	var leaf pki.Leaf
 	switch role {
 	case pki.Human:
-		issue = a.IssueOperator
+		leaf, err = a.IssueOperator(name, lifetime)
 	case pki.Viewer:
-		issue = a.IssueViewer
+		leaf, err = a.IssueViewer(name, lifetime)
 	case pki.Verifier:
-		issue = a.IssueVerifier
+		leaf, err = a.IssueVerifier(name, lifetime)
 	case pki.Monitor:
-		issue = a.IssueMonitor
+		leaf, err = a.IssueMonitor(name, lifetime)
 	case pki.Issuing:
-		issue = a.IssueIssuer
+		leaf, err = a.IssueIssuer(name, lifetime)
+	default:
+		member := Member{Name: name, Key: identityKeyIn(dir, name), Replaces: r.Millis != 0, Lifetime: lifetime}
+		leaf, err = issueServiceLeaf(ca, a.Replacing(r), member)
 	}
-	leaf, err := issue(name, lifetime)
 	if err != nil {
 		return err
 	}
@@ -146,6 +144,19 @@ func issueIdentity(ca, dir, name string, role pki.Role, lifetime time.Duration, 
 		return err
 	}
 	return KeepIssued(ca, leaf.CertPEM)
+}
+
+// issueServiceLeaf issues a TLS key and a certificate for a service, as a member of the organisation in ca.
+func issueServiceLeaf(ca string, a *pki.Authority, member Member) (leaf pki.Leaf, err error) {
+	o, err := OpenOrganisation(ca)
+	if err != nil {
+		return leaf, err
+	}
+	err = o.IssueToMember(a, member, func(a *pki.Authority) (err error) {
+		leaf, err = a.IssueService(member.Name, member.Lifetime)
+		return err
+	})
+	return leaf, err
 }
 
 // NoAuthority converts a file-not-found error to a [NoAuthorityError] for the CA that issues certificates for

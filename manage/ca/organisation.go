@@ -243,28 +243,49 @@ func (c KeyChoice) ReplaceOrganisationKey(dir string, lost, again bool) (*Organi
 	if err := o.CompleteHistory(); err != nil {
 		return nil, err
 	}
-	all, unread := o.Statements()
-	if _, err := o.History(); err != nil || unread != nil {
-		return nil, cmp.Or(unread, err)
-	}
-	if isNew {
-		err = pki.CreateKeyFile(nextPath, next)
+	register, unread := o.Statements()
+	history, err := o.History()
+	if err := cmp.Or(unread, err); err != nil {
+		return nil, err
 	}
 	o.Signer, o.key = successor, next
-	for i := 0; i < len(all) && err == nil; i++ {
-		err = o.signAndRegister(all[i])
-	}
-	if err == nil {
-		err = o.signHistoryAnew(all)
-	}
-	if err == nil {
-		err = o.savePublicFile()
-	}
+	signed, err := o.signAllAnew(register, history)
 	if err != nil {
+		return nil, err
+	}
+	if isNew {
+		if err := pki.CreateKeyFile(nextPath, next); err != nil {
+			return nil, err
+		}
+	}
+	for path, s := range signed {
+		if err := writeStatement(path, s); err != nil {
+			return nil, err
+		}
+	}
+	if err := o.savePublicFile(); err != nil {
 		return nil, err
 	}
 	o.others = nil
 	return o, durable.Rename(nextPath, filepath.Join(dir, orgKeyFile))
+}
+
+// signAllAnew signs the register and the history with the present key, and returns the statements by their paths. It
+// saves nothing, because a signing program can fail at any of them.
+func (o *Organisation) signAllAnew(register, history []*org.Statement) (map[string]*org.Statement, error) {
+	signed := map[string]*org.Statement{}
+	for _, s := range endHistory(history, register) {
+		signed[o.historyFileOf(s)] = s
+	}
+	for _, s := range register {
+		signed[o.statementFileOf(s)] = s
+	}
+	for _, s := range signed {
+		if err := o.signStatement(s); err != nil {
+			return nil, err
+		}
+	}
+	return signed, nil
 }
 
 // obtainSuccessor returns the key of an interrupted replacement, or else a new one, which the caller must save.
@@ -323,11 +344,20 @@ func (o *Organisation) readStatement(path string) (*org.Statement, error) {
 	if err != nil || !s.Genuine() || o.statementFileOf(s) != path && o.historyFileOf(s) != path {
 		return nil, &pki.FileError{Path: path, Reason: "is damaged or was renamed. " + remedy}
 	}
-	if o.isForeign(s) {
-		return nil, &pki.FileError{Path: path, Reason: "is signed neither by the organisation's key nor by its " +
-			"predecessor. Find out who has put it there, and delete it"}
+	switch {
+	case !o.isForeign(s):
+		return s, nil
+	case o.isFromNextKey(s):
+		return nil, &pki.FileError{Path: path, Reason: "is signed by the organisation's next key. " + finishReplacement}
 	}
-	return s, nil
+	return nil, &pki.FileError{Path: path, Reason: "is signed neither by the organisation's key nor by its " +
+		"predecessor. Find out who has put it there, and delete it"}
+}
+
+// isFromNextKey reports whether an interrupted replacement of the key has signed a statement.
+func (o *Organisation) isFromNextKey(s *org.Statement) bool {
+	next, err := readOrgKey(filepath.Join(o.dir, orgNextKeyFile))
+	return err == nil && publicOf(next) == s.Signer.Key
 }
 
 // isForeign reports whether a statement is from a key that is neither the organisation's nor its predecessor. Renewing
@@ -373,16 +403,13 @@ func (o *Organisation) Name(name string) (*org.Statement, error) {
 	return o.Registered(&org.Statement{Kind: org.Name, Subject: name})
 }
 
-// signAndRegister signs a statement without changing its dates, and stores it in the register.
-func (o *Organisation) signAndRegister(s *org.Statement) error {
+// signStatement signs a statement without changing its dates.
+func (o *Organisation) signStatement(s *org.Statement) error {
 	if o.key == nil {
 		return ErrNoOrgKey
 	}
 	s.Signer = o.Signer
-	if err := s.Sign(o.key); err != nil {
-		return err
-	}
-	return o.registerStatement(s)
+	return s.Sign(o.key)
 }
 
 // registerStatement stores a signed statement in the register. If it replaces a name's key, the former statement goes
@@ -407,12 +434,20 @@ func writeStatement(path string, s *org.Statement) error {
 	return ignoreReadOnly(err)
 }
 
-// issueStatement dates a statement from now, signs it, and stores it in the register. A lifetime of 0 keeps that of a
-// registered statement that says the same, and is otherwise a year.
+// issueStatement dates a statement from now, signs it, and stores it in the register.
 func (o *Organisation) issueStatement(s *org.Statement, lifetime time.Duration) (*org.Statement, error) {
+	if err := o.draftStatement(s, lifetime); err != nil {
+		return nil, err
+	}
+	return s, o.registerStatement(s)
+}
+
+// draftStatement dates a statement from now, and signs it. A lifetime of 0 keeps that of a registered statement that
+// says the same, and is otherwise a year.
+func (o *Organisation) draftStatement(s *org.Statement, lifetime time.Duration) error {
 	before, err := o.Registered(s)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	s.Issued = time.Now()
 	if before != nil && !s.Issued.After(before.Issued.Add(time.Millisecond)) { // The later statement must win.
@@ -429,18 +464,28 @@ func (o *Organisation) issueStatement(s *org.Statement, lifetime time.Duration) 
 		}
 	}
 	s.Until = s.Issued.Add(min(cmp.Or(lifetime, pki.LeafLifetime), org.MaxLifetime))
-	return s, o.signAndRegister(s)
+	return o.signStatement(s)
 }
 
 // SignName signs that a name has a key, in place of any other key.
 func (o *Organisation) SignName(name string, key [32]byte, lifetime time.Duration) (*org.Statement, error) {
+	s, err := o.draftName(name, key, lifetime)
+	if err != nil {
+		return nil, err
+	}
+	return s, o.registerStatement(s)
+}
+
+// draftName is like [Organisation.SignName], but does not store the statement.
+func (o *Organisation) draftName(name string, key [32]byte, lifetime time.Duration) (*org.Statement, error) {
 	if err := errors.Join(pki.CheckID(name), envelope.CheckIdentity(name, key)); err != nil {
 		return nil, err
 	}
 	if err := o.CheckName(name); err != nil {
 		return nil, err
 	}
-	return o.issueStatement(&org.Statement{Kind: org.Name, Subject: name, Key: key}, lifetime)
+	s := &org.Statement{Kind: org.Name, Subject: name, Key: key}
+	return s, o.draftStatement(s, lifetime)
 }
 
 // NestedError means that a name lies below one that may manage all mailboxes under its own name.
@@ -507,7 +552,10 @@ func (o *Organisation) SignTitleAfter(title *org.Statement, withdrawn time.Time)
 	if title.Issued.After(title.Since) {
 		title.Since = title.Issued
 	}
-	return o.signAndRegister(title)
+	if err := o.signStatement(title); err != nil {
+		return err
+	}
+	return o.registerStatement(title)
 }
 
 // SignGrant signs the title that goes with a grant, if its actions let the subject create mailboxes. It returns the
@@ -606,33 +654,48 @@ func (o *Organisation) isInUse(c *Certificate) bool {
 // isRenewable reports whether a certificate is neither blocked nor retired.
 func isRenewable(c *Certificate) bool { return !c.Blocked && !c.Retired }
 
-// PrepareAuthority returns the CA that issues a new certificate of a service as a member of the organisation. It signs
-// the name for an identity key, unless key is zero, or the name is signed for another key and replace is false. o may
-// be nil.
-func (o *Organisation) PrepareAuthority(a *pki.Authority, name string, key [32]byte, replace bool,
-	lifetime time.Duration) (*pki.Authority, error) {
-	if o == nil {
-		return a, nil
-	}
-	if err := a.ProbeKey(); err != nil { // Otherwise the name would be signed for a key that gets no certificate.
-		return nil, err
-	}
-	m := o.baseMembership()
-	signed, err := o.Name(name)
-	if err == nil {
-		err = o.CheckName(name)
-	}
-	if err == nil && o.CanSign() && key != [32]byte{} && (signed == nil || signed.Key == key || replace) {
-		signed, err = o.SignName(name, key, cmp.Or(lifetime, pki.LeafLifetime))
-	}
-	if signed != nil && signed.Signer.Key == o.Signer.Key && (signed.Key == key || key == [32]byte{}) {
-		m.Name = signed
-	}
-	return a.WithUnit(m.Unit()), err
+// Member is a service that gets a new certificate.
+type Member struct {
+	Name     string
+	Key      [32]byte // its identity key; zero if that is unknown
+	Replaces bool     // the key takes the place of another that is signed for the name
+	Lifetime time.Duration
 }
 
-// authorityForRenewal is like [Organisation.PrepareAuthority] for a renewal: it returns the CA that puts the
-// organisation's membership into the renewal of c, and renews the signed name too. o may be nil.
+// IssueToMember calls issue with a CA that puts the organisation's membership into a service's certificate. It signs
+// the name for the member's key, unless it is signed for another that the member does not replace. It stores the name
+// only if issue succeeds, because a key that gets no certificate may be discarded. o may be nil.
+func (o *Organisation) IssueToMember(a *pki.Authority, member Member, issue func(*pki.Authority) error) error {
+	if o == nil {
+		return issue(a)
+	}
+	signed, err := o.Name(member.Name)
+	if err == nil {
+		err = o.CheckName(member.Name)
+	}
+	if err != nil {
+		return err
+	}
+	hasKey := member.Key != [32]byte{}
+	signs := o.CanSign() && hasKey && (signed == nil || signed.Key == member.Key || member.Replaces)
+	if signs {
+		signed, err = o.draftName(member.Name, member.Key, cmp.Or(member.Lifetime, pki.LeafLifetime))
+		if err != nil {
+			return err
+		}
+	}
+	m := o.baseMembership()
+	if signed != nil && signed.Signer.Key == o.Signer.Key && (signed.Key == member.Key || !hasKey) {
+		m.Name = signed
+	}
+	if err := issue(a.WithUnit(m.Unit())); err != nil || !signs {
+		return err
+	}
+	return o.registerStatement(signed)
+}
+
+// authorityForRenewal returns the CA that puts the organisation's membership into the renewal of c, and renews the
+// signed name too. o may be nil.
 //
 // A directory from an old recovery kit may know less than the certificate. It then takes the signed name from the
 // certificate, and does not loosen its rules. After a restore, such a name stays as it is until an operator confirms

@@ -1,6 +1,7 @@
 package ca
 
 import (
+	"cmp"
 	"errors"
 	"io/fs"
 	"path/filepath"
@@ -17,6 +18,10 @@ import (
 // CopyOrganisation is the advice for a directory without a usable public file.
 const CopyOrganisation = "Copy " + orgPublicFile + " from where the organisation's key is, or from a copy of this " +
 	"directory. If you have neither, see docs/operating/organisation.md"
+
+// finishReplacement is the advice for a directory that has the organisation's next key.
+const finishReplacement = "A replacement of the key was interrupted. To finish that replacement, run: " +
+	"sealmq org init --replace --yes"
 
 // findMembership returns the organisation of the newest certificate that names one, or nil. A certificate that only the
 // cluster has reported counts if there is no other, and until it is retired.
@@ -80,10 +85,24 @@ func (r *Register) RecallOrganisation() error {
 	return (&Organisation{Signer: named.Signer, Enforced: named.Enforced, dir: r.ca}).savePublicFile()
 }
 
+// CheckNotHalfReplaced returns an error if an interrupted replacement of the key has left statements that cannot be
+// used until it is finished. o may be nil.
+func (o *Organisation) CheckNotHalfReplaced() error {
+	if o == nil {
+		return nil
+	}
+	if _, err := files.Stat(filepath.Join(o.dir, orgNextKeyFile)); err != nil {
+		return nil
+	}
+	_, unread := o.Statements()
+	_, err := o.History()
+	return cmp.Or(unread, err)
+}
+
 // adviseOnMismatch says what to do about a private key that does not match the public file.
 func adviseOnMismatch(dir string) string {
 	if _, err := files.Stat(filepath.Join(dir, orgNextKeyFile)); err == nil {
-		return "A replacement of the key was interrupted. To finish it, run: sealmq org init --replace"
+		return finishReplacement
 	}
 	return "One of the two is outdated, or belongs to another organisation. Restore both from their newest copy"
 }

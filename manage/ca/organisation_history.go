@@ -61,20 +61,16 @@ func (o *Organisation) archiveReplaced(next *org.Statement) error {
 	return o.archiveName(before)
 }
 
-// signHistoryAnew signs the history with the present key. Each statement then covers no more than the messages that its
-// key may have stored so far. names is the register.
-func (o *Organisation) signHistoryAnew(names []*org.Statement) error {
-	history, err := o.History()
-	if err != nil {
-		return err
-	}
+// endHistory returns copies of the history's statements for a new key to sign. Each covers no more than the messages
+// that its key may have stored so far.
+func endHistory(history, register []*org.Statement) (ended []*org.Statement) {
 	now, bySubject := time.Now(), map[string][]*org.Statement{}
-	for _, s := range slices.Concat(names, history) {
+	for _, s := range slices.Concat(register, history) {
 		bySubject[s.Subject] = append(bySubject[s.Subject], s)
 	}
 	for _, s := range history {
 		anew := *s
-		anew.Signer, anew.Until = o.Signer, now
+		anew.Until = now
 		if v := org.Judge(bySubject[s.Subject], s.Subject, [][32]byte{s.Key}, now); v.Signed == nil {
 			anew.Until = v.Until
 		}
@@ -84,14 +80,9 @@ func (o *Organisation) signHistoryAnew(names []*org.Statement) error {
 		if least := s.Issued.Add(time.Millisecond); anew.Until.Before(least) {
 			anew.Until = least
 		}
-		if err := anew.Sign(o.key); err != nil {
-			return err
-		}
-		if err := writeStatement(o.historyFileOf(s), &anew); err != nil {
-			return err
-		}
+		ended = append(ended, &anew)
 	}
-	return nil
+	return ended
 }
 
 // CompleteHistory adds the replaced and withdrawn names that only the certificates in the directory still have. A

@@ -1,10 +1,8 @@
 package ca
 
 import (
-	"crypto"
 	"errors"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/sealmq/sealmq/internal/pki"
@@ -21,23 +19,43 @@ func AddAuthorities(ca string) error { return KeyChoice{}.AddAuthorities(ca) }
 
 // AddAuthorities creates a successor for each CA in a directory, and makes the nodes of its tree trust the successors.
 func (c KeyChoice) AddAuthorities(ca string) error {
-	obtainKeys := sync.OnceValues(func() (map[pki.Kind]crypto.Signer, error) {
-		present, _ := ReadSigningKeys(ca) // The step has read those of the CAs.
-		if err := c.checkStaysExternal(present.Select(SigningKey.IsOfCA)); err != nil {
-			return nil, err
-		}
-		return c.obtainAuthorityKeys(present.Select(SigningKey.IssuesCertificates))
-	})
-	addSuccessor := func(ca string, kind pki.Kind) error {
-		keys, err := obtainKeys()
+	return runSuccessionStep(ca, c.addSuccessors,
+		func(all []pki.AuthorityInfo) (bool, string) { return len(all) == 1, "" },
+		"the CAs already have successors")
+}
+
+// addSuccessors creates the successors of some CAs. It saves none before all are signed.
+func (c KeyChoice) addSuccessors(ca string, kinds []pki.Kind) error {
+	present, _ := ReadSigningKeys(ca) // The step has read those of the CAs.
+	if err := c.checkStaysExternal(present.Select(SigningKey.IsOfCA)); err != nil {
+		return err
+	}
+	keys, err := c.obtainAuthorityKeys(present.Select(SigningKey.IssuesCertificates))
+	if err != nil {
+		return err
+	}
+	successors := map[pki.Kind]*pki.Successor{}
+	for _, kind := range kinds {
+		successors[kind], err = pki.CreateSuccessor(ca, kind, keys[kind])
 		if err != nil {
 			return err
 		}
-		return pki.AddSuccessor(ca, kind, keys[kind])
 	}
-	return runSuccessionStep(ca, addSuccessor,
-		func(all []pki.AuthorityInfo) (bool, string) { return len(all) == 1, "" },
-		"the CAs already have successors")
+	for _, kind := range kinds {
+		if err := successors[kind].Save(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// ReplaceLostAuthorities makes new CAs sign at once, because the keys of the present ones are lost. Those stay trusted,
+// also if a rotation had begun. It cannot be repeated, so dir must be a copy that is discarded after a failure.
+func (c KeyChoice) ReplaceLostAuthorities(dir string) error {
+	if err := c.addSuccessors(dir, Kinds); err != nil {
+		return err
+	}
+	return forEachKind(pki.Succeed)(dir, Kinds)
 }
 
 // SwitchAuthorities makes the successors the signing CAs. That deletes the former keys, so all successors must be able
@@ -46,7 +64,7 @@ func SwitchAuthorities(ca string) error {
 	if err := ProbeKeys(ca, func(k SigningKey) bool { return k.IsOfCA() && k.IsNext }); err != nil {
 		return err
 	}
-	return runSuccessionStep(ca, pki.Succeed, func(all []pki.AuthorityInfo) (bool, string) {
+	return runSuccessionStep(ca, forEachKind(pki.Succeed), func(all []pki.AuthorityInfo) (bool, string) {
 		if len(all) == 1 {
 			return false, "has no successor yet; first run: sealmq authority new"
 		}
@@ -56,7 +74,7 @@ func SwitchAuthorities(ca string) error {
 
 // RetireAuthorities removes the previous CAs from the trusted certificates.
 func RetireAuthorities(ca string) error {
-	return runSuccessionStep(ca, pki.Retire, func(all []pki.AuthorityInfo) (bool, string) {
+	return runSuccessionStep(ca, forEachKind(pki.Retire), func(all []pki.AuthorityInfo) (bool, string) {
 		if slices.ContainsFunc(all, isPendingSuccessor) {
 			return false, "has a successor that does not sign yet; first run: sealmq authority switch"
 		}
@@ -99,10 +117,25 @@ func (c *Certificate) Current(ca string) (bool, error) {
 	return err == nil && a.Signed(c.Certificate), err
 }
 
+// successionStep takes one step of a CA rotation for some kinds of CAs.
+type successionStep func(caDir string, kinds []pki.Kind) error
+
+// forEachKind returns the step that changes one kind after the other.
+func forEachKind(change func(caDir string, kind pki.Kind) error) successionStep {
+	return func(caDir string, kinds []pki.Kind) error {
+		for _, kind := range kinds {
+			if err := change(caDir, kind); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+}
+
 // runSuccessionStep runs one step of a CA rotation for each kind of CA that still needs it, and then copies the trusted
 // certificates to the tree's nodes. needs gets the CAs of one kind. If it returns a reason, the step is refused for all
 // kinds. If no kind needs the step, the result is an error with the text done.
-func runSuccessionStep(caDir string, step func(caDir string, kind pki.Kind) error,
+func runSuccessionStep(caDir string, step successionStep,
 	needs func([]pki.AuthorityInfo) (needs bool, why string), done string) error {
 	var todo []pki.Kind
 	for _, kind := range Kinds {
@@ -118,8 +151,8 @@ func runSuccessionStep(caDir string, step func(caDir string, kind pki.Kind) erro
 			todo = append(todo, kind)
 		}
 	}
-	for _, kind := range todo {
-		if err := step(caDir, kind); err != nil {
+	if len(todo) > 0 {
+		if err := step(caDir, todo); err != nil {
 			return err
 		}
 	}

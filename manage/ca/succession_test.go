@@ -40,6 +40,34 @@ func TestSuccessionRefusesStepsOutOfOrder(t *testing.T) {
 	}
 }
 
+// The kit may be from any step of a rotation, so certificates may come from each CA that it has.
+func TestLostAuthoritiesAreReplacedAtAnyStep(t *testing.T) {
+	steps := []func(string) error{AddAuthorities, SwitchAuthorities}
+	for taken := range len(steps) + 1 {
+		dir, caDir := newTree(t)
+		earlier := []*Certificate{issueService(dir, "first")}
+		for _, step := range steps[:taken] {
+			orPanic(0, step(caDir))
+		}
+		earlier = append(earlier, issueService(dir, "second"))
+		trusted := len(orPanic(pki.AuthoritiesIn(caDir, pki.Client)))
+
+		orPanic(0, KeyChoice{Files: true}.ReplaceLostAuthorities(caDir))
+		if all := orPanic(pki.AuthoritiesIn(caDir, pki.Client)); len(all) != trusted+1 || all[0].State != pki.Signs {
+			t.Errorf("after %d steps, the CAs are %v", taken, all)
+		}
+		for _, c := range earlier {
+			if orPanic(c.Current(caDir)) || !orPanic(orPanic(c.Renew(caDir, false, 0)).Current(caDir)) {
+				t.Errorf("after %d steps, %s does not move to the new CA", taken, c.Name.ID)
+			}
+		}
+		orPanic(0, RetireAuthorities(caDir))
+		if all := orPanic(pki.AuthoritiesIn(caDir, pki.Client)); len(all) != 1 {
+			t.Errorf("after %d steps, these CAs are left: %v", taken, all)
+		}
+	}
+}
+
 func TestInterruptedSuccessionReachesAllTrustFiles(t *testing.T) {
 	dir, caDir := newTree(t)
 	tlsDir := filepath.Join(tree.NodeDir(dir, "n1"), "tls")
@@ -50,7 +78,8 @@ func TestInterruptedSuccessionReachesAllTrustFiles(t *testing.T) {
 	orPanic(0, os.MkdirAll(tlsDir, 0o700))
 	orPanic(0, all.IssueNode(caDir, tlsDir, "n1", nil))
 	orPanic(0, tree.WriteTrustFiles(dir))
-	orPanic(0, pki.AddSuccessor(caDir, pki.Client, orPanic(pki.GenerateKey()))) // The first attempt ended after one CA.
+	// The first attempt ended after one CA.
+	orPanic(0, orPanic(pki.CreateSuccessor(caDir, pki.Client, orPanic(pki.GenerateKey()))).Save())
 
 	orPanic(0, AddAuthorities(caDir))
 	for _, kind := range Kinds {

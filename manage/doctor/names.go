@@ -280,8 +280,9 @@ func (n *Names) WithFormerKey() []string {
 }
 
 // FollowReplacement says what to do about certificates that name a replaced key.
-const FollowReplacement = "put the newest org.pem beside the CAs, and run there: sealmq org init. If you do not have " +
-	"the newest key, it is lost or a thief's: see docs/operating/organisation.md"
+const FollowReplacement = "finish the replacement where the CAs are: sealmq org init. If the key is kept elsewhere, " +
+	"first copy its newest org.pem there. If nobody has the newest key, it is lost or a thief's: see " +
+	"docs/operating/organisation.md"
 
 // UpdateCredentials says what to do about [Names.MayLag] and [Names.MayBeLenient].
 const UpdateCredentials = "let each connect once. If it has a credentials file, first run sealmq service update " +

@@ -28,6 +28,10 @@ func (d *diagnosis) checkSigningKeys(s *Security) {
 	hasCAs, hasOrganisation := false, false
 	for _, k := range s.SigningKeys {
 		hasCAs, hasOrganisation = hasCAs || k.Owner != "org", hasOrganisation || k.Owner == "org"
+		if k.Owner == "org" && k.IsNext {
+			d.add(formerOrgKey, "organisation key", "its replacement was interrupted").
+				advise("finish replacing it: sealmq org init --replace --yes")
+		}
 		if k.External == "" {
 			inFiles = append(inFiles, k.Describe())
 		} else {

@@ -308,9 +308,12 @@ func (t *Tally) Err() error {
 		p := Explain(first)
 		return &Error{Exit: p.Exit, Code: p.Code, Message: strings.Join(lines, "\n"), Hint: p.Hint, Err: first}
 	}
+	hint := "the output lists the result of each item; you can retry the failed items"
+	if i := slices.IndexFunc(t.Failed, func(f Item) bool { return signing.IsFailure(f.Err) }); i >= 0 {
+		hint = Explain(t.Failed[i].Err).Hint // The command may have left out the items that follow.
+	}
 	return &Error{
-		Exit: ExitPartial, Code: "partial",
-		Hint:    "the output lists the result of each item; you can retry the failed items",
+		Exit: ExitPartial, Code: "partial", Hint: hint,
 		Message: fmt.Sprintf("%d of %d failed\n%s", len(t.Failed), len(t.Failed)+t.Done, strings.Join(lines, "\n")),
 	}
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/internal/signing"
 	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/wire"
@@ -67,12 +68,16 @@ func (s *RequestSigner) Sign(text []byte) (certificate []byte, name string, err 
 	if s.replacement != nil {
 		key = *s.replacement
 	}
-	authority, err := s.organisation.PrepareAuthority(s.authority, name, key, s.replacement != nil, s.Lifetime)
+	member := ca.Member{Name: name, Key: key, Replaces: s.replacement != nil, Lifetime: s.Lifetime}
+	err = s.organisation.IssueToMember(s.authority, member, func(a *pki.Authority) (err error) {
+		certificate, _, err = a.IssueRequest(text, s.Lifetime)
+		if err != nil && !signing.IsFailure(err) {
+			return fail.Usage("%v", err)
+		}
+		return err
+	})
 	if err != nil {
 		return nil, "", fail.Signing(err)
-	}
-	if certificate, _, err = authority.IssueRequest(text, s.Lifetime); err != nil {
-		return nil, "", fail.Usage("%v", err)
 	}
 	s.batch[name] = tlsKey
 	warnUnsigned(s.Say, s.organisation, name, key)

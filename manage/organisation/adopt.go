@@ -8,8 +8,10 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/org"
+	"github.com/sealmq/sealmq/internal/signing"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/ca"
+	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/renewal"
 )
 
@@ -43,6 +45,9 @@ func (o *Operator) holdLacking(ctx context.Context, found *ca.Organisation, conf
 	lacking, err := o.findLacking(ctx, found)
 	if err != nil { // What waits already can be confirmed without the cluster.
 		o.Warn("the register was not compared with the cluster: " + err.Error())
+		if signing.IsFailure(err) {
+			o.Warn("  " + fail.Explain(err).Hint)
+		}
 		return ctx.Err()
 	}
 	lacking = found.WithoutWaiting(lacking)

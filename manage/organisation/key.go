@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/signing"
 	"github.com/sealmq/sealmq/internal/sys/shell"
 	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
@@ -91,7 +92,9 @@ func (o *Operator) putKeyIntoUse(ctx context.Context, found *ca.Organisation, re
 	}
 	if found.CanSign() {
 		signed, err := found.SignLocal(ca.OpenRegister(o.Dir))
-		if err != nil {
+		if signing.IsFailure(err) {
+			return fail.Advise(err, "the organisation is saved, but not in use yet. Continue with: sealmq org init")
+		} else if err != nil {
 			return fail.Signing(err)
 		}
 		for _, s := range signed {

@@ -340,11 +340,12 @@ func (a *addition) issueAndGrant(ctx context.Context, keys publicKeys, certifica
 // issueCertificate signs the service's certificate request, and keeps a copy in the CA directory. If the organisation's
 // key is here, it signs the name too.
 func (a *addition) issueCertificate(keys publicKeys) (*pki.Certificate, error) {
-	authority, err := a.organisation.PrepareAuthority(a.authority, a.Name, keys.identity, false, a.Lifetime)
-	if err != nil {
-		return nil, err
-	}
-	text, _, err := authority.IssueRequest(keys.request, a.Lifetime)
+	var text []byte
+	member := ca.Member{Name: a.Name, Key: keys.identity, Lifetime: a.Lifetime}
+	err := a.organisation.IssueToMember(a.authority, member, func(authority *pki.Authority) (err error) {
+		text, _, err = authority.IssueRequest(keys.request, a.Lifetime)
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}

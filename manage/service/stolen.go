@@ -84,14 +84,16 @@ func (t *stolenKeyReplacement) checkFile(ctx context.Context) (err error) {
 		return fail.Usage("--stolen is for services. Block %s, and then use --new-key", t.issued.Name.Principal())
 	}
 	if err := t.probeSigningKeys(t.ca, true); err != nil {
-		return fail.Advise(err, "%s. You can shut out the service and the thief without a key: sealmq block %s",
-			strings.TrimSuffix(fail.Explain(err).Hint, "."), shell.Quote(t.issued.Name.Principal()))
+		return t.adviseBlocking(err)
 	}
 	if err := t.readKeys(t.issued.Name.ID); err != nil {
 		return err
 	}
 	if t.signer, err = ca.OpenOrganisation(t.ca); err != nil {
 		return err
+	}
+	if err := t.signer.CheckNotHalfReplaced(); err != nil {
+		return t.adviseBlocking(err)
 	}
 	if !t.Confirmed {
 		if err := t.refuseOutdated(t.signer, t.name); err != nil {
@@ -102,6 +104,13 @@ func (t *stolenKeyReplacement) checkFile(ctx context.Context) (err error) {
 		}
 	}
 	return t.saveWithIssued(ctx, t.ca, t.issued, t.operator)
+}
+
+// adviseBlocking adds to an error that keeps the keys from being replaced that the service can still be blocked.
+func (t *stolenKeyReplacement) adviseBlocking(err error) error {
+	hint := cmp.Or(strings.TrimSuffix(fail.Explain(err).Hint, "."), "nothing was changed")
+	return fail.Advise(err, "%s. You can shut out the service and the thief without a key: sealmq block %s", hint,
+		shell.Quote(t.issued.Name.Principal()))
 }
 
 // readKeys reads the file's identity keys. It fails if they have a passphrase, or if the identity's name is not holder.

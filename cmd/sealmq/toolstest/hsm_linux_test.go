@@ -35,4 +35,10 @@ func TestRenewJobUsesTheSigningProgram(t *testing.T) {
 	s.run("ca", onCA+"export $(cat ~/signer.env)\n"+s.Find(commands, `(for ca in .*prod-2.*\n.*\n.*\n)`)+
 		"systemctl start sealmq-renew; sealmq authority ls", `prod-2-operator`)
 	s.run("ca", "echo 314159 >/etc/sealmq-renew/pin; ! systemctl start sealmq-renew", `CKR_PIN_INCORRECT`)
+
+	// An installation that cannot sign leaves nothing that keeps it from being repeated.
+	s.run("ca", onCA+`export $(cat ~/signer.env)
+		sealmq job install report || test ! -e cluster/id/report
+		cp ~/hsm.pin /etc/sealmq-renew/pin
+		sealmq job install report`, `(?s)CKR_PIN_INCORRECT.*installed sealmq-report.timer`)
 }

@@ -74,7 +74,7 @@ func testDoctorCertificates(t *testing.T) {
 	p.Finds("even_nodes", "certificate_ends_soon n2.*operator.*sealmq renew", "certificate_ended n2.*peer.*--offline")
 
 	// The successor of an authority signs before n1 has heard of it.
-	Check(t, pki.AddSuccessor(ca, pki.Peer, Try(pki.GenerateKey()).In(t)))
+	Check(t, Try(pki.CreateSuccessor(ca, pki.Peer, Try(pki.GenerateKey()).In(t))).In(t).Save())
 	Check(t, pki.Succeed(ca, pki.Peer))
 	Write(t, o.Peer.TLS.CA, Try(files.ReadFile(pki.CertFile(ca, pki.Peer))).In(t))
 	issue(pki.Peer, o.Peer.TLS, 0)
