@@ -25,7 +25,7 @@ func (f Files) Unpack(ca string) error {
 	return durable.Replace(filepath.Join(ca, fromKitFile), nil)
 }
 
-// IsFromKit reports whether the register still waits for [Organisation.CatchUp].
+// IsFromKit reports whether the register still waits for [Organisation.CatchUp], or for a restore.
 func (o *Organisation) IsFromKit() bool {
 	_, err := files.Stat(filepath.Join(o.dir, fromKitFile))
 	return err == nil
@@ -48,5 +48,5 @@ func (o *Organisation) CatchUp(statements, certificates [][]byte) (removed, doub
 		}
 	}
 	doubtful = slices.DeleteFunc(names, func(s *org.Statement) bool { return listed[s.Subject] })
-	return removed, doubtful, removeDurably(filepath.Join(o.dir, fromKitFile))
+	return removed, doubtful, nil
 }

@@ -88,7 +88,10 @@ func (o *Organisation) Reconcile(cluster ClusterState, point time.Time) (removed
 		}
 		seen[o.statementFileOf(s)] = true
 	}
-	return removed, o.restoreEnforcement(cluster.Certificates)
+	if err := o.restoreEnforcement(cluster.Certificates); err != nil {
+		return nil, err
+	}
+	return removed, removeDurably(filepath.Join(o.dir, fromKitFile))
 }
 
 // removeEnded removes the withdrawn statements, and the titles that the cluster did not have at the recovery point.

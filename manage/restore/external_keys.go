@@ -1,8 +1,10 @@
 package restore
 
 import (
+	"errors"
 	"strings"
 
+	"github.com/sealmq/sealmq/internal/signing"
 	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
 )
@@ -34,10 +36,21 @@ func (j *Job) probeAllKeys() error {
 func (j *Job) probeKeysForRestore() error {
 	keys, _ := j.held.files.ListSigningKeys()
 	if err := keys.Select(ca.SigningKey.IssuesCertificates).Probe(); err != nil {
-		return err
+		return adviseOnLostKeys(err)
 	}
 	if err := keys.Probe(); err != nil {
-		j.Warn("warning: " + err.Error() + ". sealmq renew fails until it can\n  " + fail.Explain(err).Hint)
+		j.Warn("warning: " + err.Error() + ". The restore goes on, but sealmq renew fails until it can. See " +
+			"docs/operating/hsm.md")
 	}
 	return nil
+}
+
+// adviseOnLostKeys adds the runbook for a lost HSM to a failure of the signing program.
+func adviseOnLostKeys(err error) error {
+	if e, is := errors.AsType[*signing.Error](err); !is || e.Fault == signing.Missing {
+		return err
+	}
+	p := fail.Explain(err)
+	return &fail.Error{Exit: p.Exit, Code: p.Code, Message: p.Message, Again: p.Retryable, Err: err,
+		Hint: p.Hint + "\nif the keys are lost for good, see docs/operating/ca-machine.md#if-the-hsm-is-lost-too"}
 }

@@ -96,11 +96,11 @@ func TestUnpackedKitIsACAMachineOrNothing(t *testing.T) {
 	dir := filepath.Join(parent, "prod")
 	foreign := *kit
 	foreign.Cluster = [16]byte{2}
-	if err := UnpackKit(&foreign, dir); err == nil || len(orPanic(os.ReadDir(parent))) > 0 {
+	if err := UnpackKit(&foreign, dir, ca.KeyChoice{}); err == nil || len(orPanic(os.ReadDir(parent))) > 0 {
 		t.Fatalf("the CAs of another cluster were accepted, or have left files: %v", err)
 	}
 
-	orPanic(0, UnpackKit(kit, dir))
+	orPanic(0, UnpackKit(kit, dir, ca.KeyChoice{}))
 	if nodes := orPanic(client.LoadContext(tree.ContextFile(dir))).Nodes; nodes["n1"] != "one.example:7420" {
 		t.Errorf("the context has the nodes %v", nodes)
 	}

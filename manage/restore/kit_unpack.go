@@ -6,6 +6,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/internal/backup"
+	"github.com/sealmq/sealmq/internal/signing"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
@@ -15,8 +16,9 @@ import (
 	"github.com/sealmq/sealmq/manage/tree"
 )
 
-// UnpackKit creates the tree of a CA machine, all or nothing.
-func UnpackKit(kit *backup.Kit, dir string) error {
+// UnpackKit creates the tree of a CA machine, all or nothing. Unless successors is zero, new CAs with those keys take
+// over from the kit's.
+func UnpackKit(kit *backup.Kit, dir string, successors ca.KeyChoice) error {
 	members, err := nodes.ParseMembers(kit.Members)
 	if err != nil {
 		return err
@@ -37,8 +39,16 @@ func UnpackKit(kit *backup.Kit, dir string) error {
 	if err := writeWebKey(tree.CADir(treeDir), kit.WebKey); err != nil {
 		return err
 	}
+	if successors != (ca.KeyChoice{}) {
+		if err := successors.ReplaceLostAuthorities(tree.CADir(treeDir)); err != nil {
+			return err
+		}
+	}
 	cluster := local.Open(treeDir, []broker.Options{{Cluster: kit.Cluster, Members: members}})
-	if err := provision.AddAdmin(cluster); err != nil {
+	err = provision.AddAdmin(cluster)
+	if signing.IsFailure(err) && successors == (ca.KeyChoice{}) {
+		return adviseOnLostKeys(err)
+	} else if err != nil {
 		return err
 	}
 	return durable.Rename(treeDir, dir)

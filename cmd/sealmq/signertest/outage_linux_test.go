@@ -44,7 +44,8 @@ func TestOutages(t *testing.T) {
 	s.mustRun(firstDay...)
 	lenient := s.takeSnapshot()
 	s.startNode()
-	s.mustRun(enforce, updateFiles, "sealmq backup create; sealmq backup kit --out prod.kit --passphrase-file kit.pass")
+	s.mustRun(enforce, updateFiles, "sealmq backup create",
+		"sealmq backup kit --out prod.kit --passphrase-file kit.pass")
 	enforced := s.takeSnapshot()
 	var total tally
 	for _, name := range slices.Sorted(maps.Keys(commands)) {
@@ -235,7 +236,7 @@ func (r *trial) leaveHalfReplaced() {
 
 var (
 	// suspicion matches the words with which a message blames a stranger.
-	suspicion = regexp.MustCompile(`(?i)find out who|intruder|thief|theft|compromised|foreign|found only in the cluster`)
+	suspicion = regexp.MustCompile(`(?i)find out who|intruder|thief|theft|compromised|foreign|only in the cluster`)
 	// conditional matches what is said to an operator who has reported a theft, or who knows of no such command.
 	conditional = regexp.MustCompile(`shut out the service and the thief|\. If nobody has [^.:]*`)
 	// repetition matches the advice to repeat a command.

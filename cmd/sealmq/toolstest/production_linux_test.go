@@ -64,7 +64,8 @@ func TestProductionPage(t *testing.T) {
 
 	// The CA machine is lost. The rest of the test uses the bundles of its successor.
 	s.shell("mv /mnt/ca /mnt/lost; new-host ca; cd /mnt/lost/mnt/home; cp -p *.env *kit* /mnt/ca/mnt/home")
-	s.run("ca", "set -x\n"+s.readCommands("ca-machine.md"), `node/n3 .* kept`)
+	withoutHSM := s.Find(s.readCommands("ca-machine.md"), `(?s)^(.*?sealmq backup kit.*?\n)`)
+	s.run("ca", "set -x\n"+withoutHSM, `node/n3 .* kept`)
 
 	// A lost host gets the very same commands, and joins as a new replica.
 	s.run("10.0.0.3", "systemctl stop sealmq; sealmq config check /etc/sealmq/config.toml", `(?s)user sealmq.*: ok`)
