@@ -75,7 +75,7 @@ func (k *KitWriter) keepOldKitIfChanged(kit, old *backup.Kit) error {
 		err = durable.Create(kept, sealed, 0o600)
 	}
 	if err != nil {
-		return fail.Usage("--out: cannot keep a copy of the old kit: %v", err)
+		return fail.WithHint(fail.Usage("cannot keep a copy of the old kit: %v", err), unwritableHint)
 	}
 	k.Warn(fmt.Sprintf("warning: the nodes report %s. The old kit is kept as %s. Delete it only if an operator "+
 		"has made that change", changes, kept))

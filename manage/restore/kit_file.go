@@ -18,6 +18,8 @@ import (
 	"github.com/sealmq/sealmq/manage/tree"
 )
 
+const unwritableHint = "name a file in a directory that you can write to. To replace a kit, first copy it there"
+
 // ReadKit opens the file of a kit. It asks for the passphrase only if the file looks like one.
 func ReadKit(file string, passphrase func() (string, error)) (*backup.Kit, error) {
 	f, info, err := parse.OpenRegular(file)
@@ -54,7 +56,7 @@ func writeKit(file string, kit *backup.Kit, passphrase string, replace bool) err
 		path = file + "." + rand.Text()[:8]
 	}
 	if err := durable.Create(path, sealed, 0o600); err != nil {
-		return fail.Usage("--out: cannot write the kit: %v", err)
+		return fail.WithHint(fail.Usage("cannot write the kit: %v", err), unwritableHint)
 	}
 	back, err := ReadKit(path, func() (string, error) { return passphrase, nil })
 	if err == nil && !reflect.DeepEqual(back, kit) {
@@ -87,7 +89,7 @@ func checkKitPlace(file, ca string, kit *backup.Kit) error {
 		dir = filepath.Join(here, dir)
 	}
 	if err != nil {
-		return fail.Usage("--out %s: its directory: %s", file, fail.FileReason(err))
+		return fail.Usage("%s: its directory: %s", file, fail.FileReason(err))
 	}
 	same := func(a, b string) bool {
 		one, _ := os.Stat(a)
@@ -105,7 +107,7 @@ func checkKitPlace(file, ca string, kit *backup.Kit) error {
 		default:
 			continue
 		}
-		return fail.WithHint(fail.Usage("--out %s is inside %s", file, where),
+		return fail.WithHint(fail.Usage("%s is inside %s", file, where),
 			"a kit contains the CA keys: write it to a location outside the nodes and the destination")
 	}
 	return nil
@@ -117,7 +119,7 @@ func CheckKitFile(file string, confirmed bool) (replaces bool, _ error) {
 	if _, err := os.Lstat(file); errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	} else if err != nil {
-		return false, fail.Usage("--out: %s", fail.FileReason(err))
+		return false, fail.Usage("%s: %s", file, fail.FileReason(err))
 	}
 	exists := fail.Exists(file+" already exists", "choose another name, or add --yes to replace it")
 	f, info, err := parse.OpenRegular(file)

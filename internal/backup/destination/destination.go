@@ -93,6 +93,15 @@ func Shown(address string) string {
 	return a.String()
 }
 
+// CheckAddress returns why [Shown] finds an address invalid, or nil. The error repeats no part of the address.
+func CheckAddress(address string) error {
+	if filepath.IsAbs(address) {
+		return nil
+	}
+	_, err := parseAddress(address)
+	return err
+}
+
 // Open returns the store at address, which is an absolute directory path or s3://BUCKET/PREFIX with the options in
 // docs/reference/backups.md. It does not access the destination. A missing directory is never created,
 // because it may be a network share that is not mounted.

@@ -49,6 +49,9 @@ func (f *finisher) inspectBackups(ctx context.Context) (api.FinishStep, error) {
 		every = defaultEvery
 	}
 	schedule := doctor.ScheduleText(int64(every/time.Second), b.Schedule.Rate)
+	if b.Signer == "" { // The cluster reports its predecessor's schedule only once it has a destination.
+		schedule = "by the former schedule, or else " + schedule
+	}
 	switch {
 	case to == "":
 		return describeWaiting("add --to DESTINATION", "no kit names the destination"), nil

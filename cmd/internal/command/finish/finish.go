@@ -29,6 +29,7 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/cmd/internal/command/backup"
 	"github.com/sealmq/sealmq/cmd/internal/command/cluster"
+	"github.com/sealmq/sealmq/internal/backup/destination"
 	"github.com/sealmq/sealmq/internal/credentials"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/shell"
@@ -117,6 +118,10 @@ func (f *finisher) readFlags() (err error) {
 	if f.destination != "" {
 		if f.destination, err = restore.ResolveAddress(f.destination); err != nil {
 			return err
+		}
+		// The plan prints the address, and the steps compare it with the one that the nodes report.
+		if err := destination.CheckAddress(f.destination); err != nil {
+			return fail.Usage("--to: %v", err)
 		}
 	}
 	if err := f.readJobFlags(); err != nil {
