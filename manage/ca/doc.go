@@ -21,4 +21,5 @@
 //   - A backup can take statements out of the organisation's register. It adds none until an operator confirms them.
 //   - A key that was replaced is retired, and is renewed again only if an operator names its file.
 //   - Each step in replacing the CAs or the organisation's key can be repeated after an interruption.
+//   - A signing program can fail at any call, so what belongs together is signed before any of it is saved.
 package ca
