@@ -184,3 +184,6 @@ func (r *Register) RetireRevoked(isRevoked func(principal string, key [32]byte) 
 	}
 	return nil
 }
+
+// NoteRevoked retires a certificate whose key the running cluster has revoked. A read-only directory is no error.
+func (c *Certificate) NoteRevoked(ca string) error { return ignoreReadOnly(c.Retire(ca)) }

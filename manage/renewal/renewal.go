@@ -407,7 +407,12 @@ func (r *Renewal) uploadAndWrite(ctx context.Context, c *ca.Certificate, next *c
 		if err != nil && !item.Blocked {
 			return item, err
 		}
-		if err := c.SetBlocked(r.CA, item.Blocked); err != nil || item.Blocked {
+		if err := c.SetBlocked(r.CA, item.Blocked); err != nil {
+			return item, err
+		}
+		if item.Blocked {
+			err := r.retireIfRevoked(ctx, c)
+			item.Blocked, item.Retired, item.Files = !c.Retired, c.Retired, listCertificateFiles(c)
 			return item, err
 		}
 	}
@@ -454,7 +459,8 @@ func (r *Renewal) checkBlockKept(c *ca.Certificate) error {
 	}
 	return &ca.Error{Kind: ca.Unconfirmed,
 		Message: fmt.Sprintf("this certificate of %s was blocked, but the cluster reports no block. If an operator "+
-			"has unblocked it, run: sealmq renew %s. Otherwise end its access: sealmq block %[1]s",
+			"has unblocked it, run: sealmq renew %s. If its key was replaced or stolen, add --retire to that "+
+			"command. Otherwise end its access: sealmq block %[1]s",
 			c.Name.Principal(), shell.Quote(c.BlockNote(r.CA)))}
 }
 

@@ -175,6 +175,26 @@ func (r *Renewal) revokeUnder(ctx context.Context, blockMillis int64, principal 
 	return keys, err
 }
 
+// retireIfRevoked retires a certificate whose renewal the cluster has refused, unless a block explains the refusal. Its
+// key is then revoked, which a directory from an older kit does not know.
+func (r *Renewal) retireIfRevoked(ctx context.Context, c *ca.Certificate) error {
+	if r.surveyed == nil {
+		return nil
+	}
+	var page wire.PrincipalListReply // The block may be newer than the survey.
+	if err := r.cluster.call(ctx, &wire.PrincipalList{Limit: 1, Only: c.Name.Principal()}, &page); err != nil {
+		return err
+	}
+	if len(page.Items) > 0 && c.Issued.UnixMilli() < page.Items[0].BlockedMillis {
+		return nil
+	}
+	if err := c.NoteRevoked(r.CA); err != nil {
+		return err
+	}
+	r.Say("the cluster has revoked a key of %s, so its certificate is now retired: %s", c.Name.Principal(), c.Copy)
+	return nil
+}
+
 // Replacement names the keys of a principal that a command has just replaced.
 type Replacement struct {
 	Principal   string
