@@ -101,7 +101,7 @@ func (j *Job) summarise(from noderestore.Restoration, got *noderestore.Restored)
 		}
 	}
 	if j.held.files != nil {
-		r.MissingKeys = j.held.reportMissing(j.Env, neededKeysOf(got))
+		r.MissingKeys = j.held.reportMissing(j.Env, neededKeysOf(got, from.Backup.Summary.Setup))
 	}
 	return r
 }

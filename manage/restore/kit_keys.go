@@ -7,13 +7,16 @@ import (
 	"io"
 	"io/fs"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	noderestore "github.com/sealmq/sealmq/broker/restore"
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
+	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/bom"
 	"github.com/sealmq/sealmq/internal/org"
+	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/ca"
@@ -90,8 +93,27 @@ func (e Env) askNeededKeys(ctx context.Context) (needed neededKeys, err error) {
 }
 
 // neededKeysOf returns which keys a restored cluster needs for its organisation and its accounts.
-func neededKeysOf(got *noderestore.Restored) neededKeys {
-	return neededKeys{doctor.NewestRules(got.Certificates), len(got.People) > 0, got.Enrolled}
+func neededKeysOf(got *noderestore.Restored, setup *backup.Setup) neededKeys {
+	certificates := slices.DeleteFunc(slices.Clone(got.Certificates), func(der []byte) bool {
+		return isFromFormerCA(der, setup)
+	})
+	return neededKeys{doctor.NewestRules(certificates), len(got.People) > 0, got.Enrolled}
+}
+
+// isFromFormerCA reports whether a backup records the CAs that its nodes trusted, and none has issued a certificate.
+// After a restore with new CAs, backups still have the certificates of the former organisation. setup may be nil.
+func isFromFormerCA(der []byte, setup *backup.Setup) bool {
+	c, err := pki.ParseCertificateDER(der)
+	if err != nil || setup == nil {
+		return false
+	}
+	var trusted [][8]byte
+	for _, n := range setup.Nodes {
+		for _, a := range n.Authorities {
+			trusted = append(trusted, a.Key)
+		}
+	}
+	return trusted != nil && !slices.Contains(trusted, c.Life().Signer)
 }
 
 // reportMissing warns about each key that is needed and not held, and returns them. Their absence is no error, because
