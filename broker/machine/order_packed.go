@@ -30,6 +30,8 @@ type queueBucket struct {
 
 const (
 	queueBucketBytes = 512
+	// maxPackedBytes holds millions of queues, and bounds how long dropMailbox takes.
+	maxPackedBytes = 64 << 20
 	// packedSeqs is how many sequence numbers a packed queue keeps. A record's length must fit into a byte.
 	packedSeqs = 16
 	// packedQueueBytes is the usual size of a record.
@@ -38,7 +40,7 @@ const (
 
 func newPackedQueues(limitBytes int) packedQueues {
 	const pointerBytes = 8
-	return packedQueues{buckets: make([]*queueBucket, limitBytes/(queueBucketBytes+pointerBytes))}
+	return packedQueues{buckets: make([]*queueBucket, min(limitBytes, maxPackedBytes)/(queueBucketBytes+pointerBytes))}
 }
 
 // capacity returns about how many queues fit.
