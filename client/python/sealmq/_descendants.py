@@ -21,6 +21,7 @@ _MARK = "SEALMQ_OWNING_WORKER"
 _SPARED = re.compile(r" sidecar .*--private /| from multiprocessing\.resource_tracker import ")
 """Sidecars and the tracker of multiprocessing run no jobs. They clean up after this process, and then exit."""
 _MAX_SEARCHES = 20
+_KEEP_GIL_SECONDS = 1.0
 
 
 @dataclass(frozen=True)
@@ -57,9 +58,11 @@ class Descendants:
             _signal_each(found, signal.SIGSTOP)
 
     def kill_all(self) -> None:
+        """End them. That wakes the handlers that wait for one, so this thread then keeps the GIL until it blocks."""
         try:
             self.freeze_all()
         finally:
+            sys.setswitchinterval(_KEEP_GIL_SECONDS)
             _signal_each(self._frozen, signal.SIGKILL)
 
     def _find_all(self) -> set[int]:

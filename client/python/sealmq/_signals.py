@@ -13,6 +13,7 @@ from typing import Any
 _log = logging.getLogger("sealmq")
 
 _DEFAULTS: dict[signal.Signals, Any] = {signal.SIGTERM: signal.SIG_DFL, signal.SIGINT: signal.default_int_handler}
+_USUAL_SWITCH_SECONDS = 0.005
 
 # With asyncio, the main thread can have several workers.
 _stops: set[Callable[[], object]] = set()
@@ -100,6 +101,7 @@ def pass_sigterm_on(within: float) -> None:
     claim, main = _claim, threading.main_thread().ident
     if claim and claim.is_owed and main:
         claim.is_due = True
+        sys.setswitchinterval(_USUAL_SWITCH_SECONDS)  # Otherwise a busy handler could keep the main thread waiting.
         signal.pthread_kill(main, signal.SIGTERM)
         claim.is_paid.wait(within)
 

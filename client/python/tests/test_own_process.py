@@ -122,6 +122,12 @@ def test_all_descendants_end_and_no_other_process(start, programs, owner, box):
                     say(pool.apply(os.getpid))
                     subprocess.run(["sleep", "600"])
                     say("woken")
+                def kill_slowly(pid, number, kill=os.kill):  # as on a busy machine
+                    kill(pid, number)
+                    until = time.monotonic() + 0.02 * (number == 9)
+                    while time.monotonic() < until:
+                        pass
+                os.kill = kill_slowly
                 os.setpgid(0, {stranger.pid})
                 work(time_limit=5)
                 """,
