@@ -143,7 +143,7 @@ func (r *receiver) startRound(round, share uint64) uint64 {
 // failLease ends the receiver after its lease command has failed.
 func (r *receiver) failLease(err error) {
 	r.fail(err)
-	r.group.waits.endLease(r.mailbox.ID, r.line, readyUnknown)
+	r.group.waits.endLease(r.mailbox.ID, r.line, 0, readyUnknown)
 	r.endRound(false)
 }
 
@@ -248,7 +248,7 @@ func (d *leaseDone) Done(o *machine.Outcome, err error) {
 	// A receiver that cannot take the ready messages has had its turn too. A pull with messages leaves the line anyway.
 	hadTurn := len(o.Deliveries) > 0 && !r.pull || len(o.Deliveries) == 0 && o.Ready > 0
 	r.group.waits.noteLease(r.mailbox.ID, r, estimateReadyBytes(o), hadTurn)
-	r.group.waits.endLease(r.mailbox.ID, r.line, o.Ready)
+	r.group.waits.endLease(r.mailbox.ID, r.line, len(o.Deliveries), o.Ready)
 	// The pace timer may fire at once, and endLease must not mark the mailbox as drained after that.
 	r.group.notePace(o)
 	r.group.WakeReceivers(o) // The command may have removed expired messages that held up others.

@@ -35,10 +35,11 @@ type line[T comparable] struct {
 
 	readyBytes int64 // an estimate, as of the last lease
 
-	// These fields spare the log leases that would get nothing. They rely on outcomes being reported in its order.
-	drained bool   // the last lease has left nothing ready, and there was no wake since
-	leasing int    // how many lease commands are on their way
-	owed    uint64 // the ready messages of a wake that waits for the first of these commands
+	// These fields spare the log the empty leases around a lone message. They rely on outcomes being reported in its
+	// order. A busy mailbox is exempt, because a lease that looks needless there often finds the next messages.
+	drained bool // the last lease has taken at most one message and left none, and there was no wake since
+	leasing int  // how many lease commands are on their way
+	owed    bool // the wake for a lone message waits for the first of these commands
 }
 
 // fewLeft is the number of takers up to which searching a slice is cheaper than building a set.
@@ -118,17 +119,17 @@ func (w *waitList[T]) wake(mailbox [16]byte, ready uint64) {
 }
 
 // wakeAfterLease is wake for messages that a completed command has made ready. A lease that is on its way follows that
-// command in the log, and may take them all. The takers are then woken only if it leaves some.
+// command in the log, and may take a lone message. The takers are then woken only if it does not.
 func (w *waitList[T]) wakeAfterLease(mailbox [16]byte, ready uint64) {
 	if w.onWake != nil {
 		w.onWake(mailbox, ready)
 	}
 	w.mu.Lock()
 	l := w.by[mailbox]
-	waits := l != nil && l.leasing > 0
+	waits := l != nil && l.leasing > 0 && ready == 1
 	if waits {
 		l.drained = false
-		l.owed = ready
+		l.owed = true
 	}
 	w.mu.Unlock()
 	if l != nil && !waits {
@@ -150,19 +151,19 @@ func (w *waitList[T]) beginLease(mailbox [16]byte) *line[T] {
 // readyUnknown stands for the ready messages after a lease command that has failed.
 const readyUnknown = math.MaxUint64
 
-// endLease records how many ready messages a lease command has left, and makes up for a wake that has waited for it.
-func (w *waitList[T]) endLease(mailbox [16]byte, l *line[T], ready uint64) {
+// endLease records how many messages a lease command has taken and left. It makes up for a wake that has waited.
+func (w *waitList[T]) endLease(mailbox [16]byte, l *line[T], taken int, ready uint64) {
 	if l == nil {
 		return
 	}
 	w.mu.Lock()
-	owed := min(l.owed, ready)
+	owed := l.owed && ready > 0
 	l.leasing--
-	l.owed = 0
-	l.drained = ready == 0
+	l.owed = false
+	l.drained = ready == 0 && taken <= 1
 	w.mu.Unlock()
-	if owed > 0 {
-		w.wakeListed(mailbox, owed)
+	if owed {
+		w.wakeListed(mailbox, 1)
 	}
 }
 

@@ -163,13 +163,15 @@ func TestLongLineOmitsTakersThatLeft(t *testing.T) {
 
 func TestWakeWaitsForTheLeaseOnItsWay(t *testing.T) {
 	for name, tt := range map[string]struct {
+		taken   int
 		left    uint64
 		asked   []string
 		drained bool
 	}{
-		"it takes all":  {0, nil, true},
-		"it leaves one": {1, []string{"a"}, false},
-		"it fails":      {readyUnknown, []string{"a", "b"}, false},
+		"it takes the message":  {1, 0, nil, true},
+		"it takes several":      {2, 0, nil, false},
+		"it leaves the message": {0, 1, []string{"a"}, false},
+		"it fails":              {0, readyUnknown, []string{"a"}, false},
 	} {
 		w, box := newWaitList[*fakeTaker](), [16]byte{1}
 		var asked []string
@@ -177,11 +179,11 @@ func TestWakeWaitsForTheLeaseOnItsWay(t *testing.T) {
 			w.join(box, &fakeTaker{name: name, want: 1, asked: &asked})
 		}
 		l := w.beginLease(box)
-		w.wakeAfterLease(box, 2)
+		w.wakeAfterLease(box, 1)
 		if len(asked) > 0 {
 			t.Errorf("%s: %v were asked before the lease had ended", name, asked)
 		}
-		w.endLease(box, l, tt.left)
+		w.endLease(box, l, tt.taken, tt.left)
 		if !slices.Equal(asked, tt.asked) || w.isDrained(box) != tt.drained {
 			t.Errorf("%s: %v were asked, and drained is %v", name, asked, w.isDrained(box))
 		}
