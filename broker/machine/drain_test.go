@@ -54,13 +54,17 @@ func (b *backlog) item(i int) SendItem {
 	return it
 }
 
-func (b *backlog) fill(t testing.TB) {
+func (b *backlog) create() {
 	b.log.now = testNow
 	b.run(&Raise{Level})
 	b.run(&MailboxCreate{Principal: "owner", Items: []MailboxCreateItem{{"box", boxID(0)}}})
 	b.run(&SessionPut{Principal: "sender", Mailbox: boxID(0), Items: []SessionItem{
 		{sessionID(0), minutes(testNow) + 600, make([]byte, 1300)},
 	}})
+}
+
+func (b *backlog) fill(t testing.TB) {
+	b.create()
 	for first := 0; first < b.size; first += backlogBatch {
 		c := &Send{Principal: "sender", Mailbox: boxID(0), Lowest: uint64(first), Sessions: [][16]byte{sessionID(0)}}
 		for i := range backlogBatch {

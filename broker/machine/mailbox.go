@@ -202,8 +202,8 @@ func (mb *mailbox) stateRow(room *inlineProducers) storage.MailboxState {
 	return s
 }
 
-// writeRows writes all rows that are out of date, except those of producers.
-func (mb *mailbox) writeRows(rows mailboxRows) {
+// writePages writes the pages that are out of date. That of the head goes into the state row.
+func (mb *mailbox) writePages(rows mailboxRows) {
 	for _, p := range mb.queue.pages {
 		if !p.dirty {
 			continue
@@ -216,6 +216,11 @@ func (mb *mailbox) writeRows(rows mailboxRows) {
 		p.Normalize()
 		rows.putPage(p.number, &p.Page)
 	}
+}
+
+// writeRows writes all rows that are out of date, except those of producers.
+func (mb *mailbox) writeRows(rows mailboxRows) {
+	mb.writePages(rows)
 	mb.parked.writeRows(rows)
 	mb.retained.writeRows(rows)
 	mb.order.writeRows(rows)
@@ -229,6 +234,11 @@ func (mb *mailbox) writeRows(rows mailboxRows) {
 // deleteRows deletes the rows of the mailbox, except its sessions and remembered ids: these are deleted when their time
 // is over.
 func (mb *mailbox) deleteRows(rows mailboxRows) {
+	if mb.queue.next == storage.PageSeqs {
+		// The deletion then spares the first page's row, which another replica may have written already. Released nodes
+		// keep that row too, so only a new level could delete it. It says no more than that the messages are done.
+		mb.writePages(rows)
+	}
 	mb.parked.writeRows(rows) // the store may still have messages that are not counted any more
 	mb.retained.writeRows(rows)
 	mb.order.writeRows(rows)
