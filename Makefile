@@ -426,13 +426,13 @@ bench-throughput: build ## the part of bench-readme with the rates of NATS, Rabb
 	$(MEASURE)/peers.json $(README_PEERS) --workloads topic-10,e2e,send $(PEERS)
 
 bench-latency: build ## the part with a minute of latency in each round, and one sender, on clusters that e2e has warmed
-	$(MEASURE)/latency.json $(NATS) --workloads e2e,latency,single --latency-duration 1m $(PEERS)
+	$(MEASURE)/latency.json --peers nats-r3-default --workloads e2e,latency,single --latency-duration 1m $(PEERS)
 
 bench-keys: build ## the part with ordering keys, from end to end and in a backlog
 	$(MEASURE)/keys.json --peers nats-r3-default --workloads e2e,e2e-keys,drain,drain-keys $(PEERS)
 
 bench-cloud: build ## the part with a cloud's disk and network
-	$(MEASURE)/cloud.json $(NATS) --workloads e2e,single $(CLOUD) $(PEERS)
+	$(MEASURE)/cloud.json --peers nats-r3-default --workloads e2e,single $(CLOUD) $(PEERS)
 
 bench-groups: build ## the part that compares one mail group with four
 	$(MEASURE)/groups.json --peers sealmq-one-group --workloads topic-10,e2e,latency,latency-200 --latency-duration 4s $(PEERS)

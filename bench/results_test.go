@@ -14,14 +14,11 @@ import (
 var update = flag.Bool("update", false, "write the figures of documents anew")
 
 // readmePeers are the peers that most people know, with the names that they know them by.
-var readmePeers = []struct {
-	peer, name string
-	topics     bool
-}{
-	{"nats-r3-sync", "NATS JetStream, 3 replicas, `sync_interval: always`", true},
-	{"nats-r3-default", "NATS JetStream, 3 replicas, default (fsync every 2 minutes)", true},
-	{"rabbitmq-quorum-3", "RabbitMQ quorum queues, 3 nodes", false},
-	{"redis-streams", "Redis Streams, one server, no replica, fsync always", false},
+var readmePeers = []struct{ peer, name string }{
+	{"nats-r3-sync", "NATS JetStream, 3 replicas, `sync_interval: always`"},
+	{"nats-r3-default", "NATS JetStream, 3 replicas, default (fsync every 2 minutes)"},
+	{"rabbitmq-quorum-3", "RabbitMQ quorum queues, 3 nodes"},
+	{"redis-streams", "Redis Streams, one server, no replica, fsync always"},
 }
 
 // result reads a comparison that make bench-readme has written.
@@ -35,23 +32,36 @@ func result(t *testing.T, name string) *Versus {
 		t.Fatal(err)
 	}
 	if strings.HasSuffix(v.Version, "dirty") || len(v.Missing) > 0 {
-		t.Fatalf("%s is of the version %s and lacks %v: run make bench-readme on a clean commit", name, v.Version,
-			v.Missing)
+		t.Fatalf("%s is of the version %s and lacks %v: measure it on a clean commit", name, v.Version, v.Missing)
+	}
+	for _, r := range v.Rows {
+		if r.Rounds < 5 {
+			t.Fatalf("%s has %d rounds of %s, and the documents say five", name, r.Rounds, r.Workload)
+		}
+		if name == "latency" && r.Workload == "latency_p99" && r.DurationS != 60 {
+			t.Fatalf("latency was measured for %v s, and the documents say a minute", r.DurationS)
+		}
 	}
 	return v
 }
 
 func commitOf(v *Versus) string { return v.Version[strings.LastIndex(v.Version, "-")+1:] }
 
-// originOf says on which commit and with which setup a comparison was measured.
-func originOf(v *Versus) string { return fmt.Sprintf("commit %s, with %s", commitOf(v), v.Setup) }
-
-func rowOf(t *testing.T, rows []VersusRow, peer, workload string) VersusRow {
+// findRow returns the row of a workload on a peer, if it was measured.
+func findRow(rows []VersusRow, peer, workload string) (VersusRow, bool) {
 	i := slices.IndexFunc(rows, func(r VersusRow) bool { return r.Peer == peer && r.Workload == workload })
 	if i < 0 {
+		return VersusRow{}, false
+	}
+	return rows[i], true
+}
+
+func rowOf(t *testing.T, rows []VersusRow, peer, workload string) VersusRow {
+	r, found := findRow(rows, peer, workload)
+	if !found {
 		t.Fatalf("there is no result for %s on %s", workload, peer)
 	}
-	return rows[i]
+	return r
 }
 
 func ratioOf(r VersusRow) string {
@@ -66,25 +76,25 @@ func ratioOf(r VersusRow) string {
 	return fmt.Sprintf("%.1f x (%.*f to %.1f)", ratio, digits, r.RatioMin, r.RatioMax)
 }
 
-// readmeFigures returns the ratios for the best-known peers.
+// readmeFigures returns the ratios for the best-known peers. A cell is empty if its load did not run on that peer.
 func readmeFigures(t *testing.T) string {
 	var b strings.Builder
-	v := result(t, "peers")
+	rates, latency := result(t, "peers"), result(t, "latency")
 	writeHeader(&b, "Compared with", "Send throughput", "End-to-end throughput", "p99 latency at 2,000/s",
 		"Topic with ten subscribers")
+	rows := slices.Concat(rates.Rows, latency.Rows)
 	for _, p := range readmePeers {
 		cells := []string{p.name}
-		for _, workload := range []string{"send", "e2e", "latency_p99"} {
-			cells = append(cells, ratioOf(rowOf(t, v.Rows, p.peer, workload)))
-		}
-		if p.topics {
-			cells = append(cells, ratioOf(rowOf(t, v.Rows, p.peer, "topic-10")))
-		} else {
-			cells = append(cells, "")
+		for _, workload := range []string{"send", "e2e", "latency_p99", "topic-10"} {
+			cell := ""
+			if r, found := findRow(rows, p.peer, workload); found {
+				cell = ratioOf(r)
+			}
+			cells = append(cells, cell)
 		}
 		writeCells(&b, cells...)
 	}
-	fmt.Fprintf(&b, "\n`make bench-readme` measured [these results](bench/results/peers.json) on\n%s.\n", originOf(v))
+	fmt.Fprintf(&b, "\nThe disk syncs in %.0f µs. SealMQ has %s.\n", latency.Machine.FdatasyncP50US, rates.Setup)
 	return b.String()
 }
 
@@ -109,7 +119,6 @@ func ratiosByRound(r VersusRow) string {
 // writeCalls writes the tables of the calls that services make.
 func writeCalls(t *testing.T, b *strings.Builder, v *Versus) {
 	const peer = "nats-r3-default"
-	b.WriteString("\n")
 	writeHeader(b, "Waiting calls per second", peer, "SealMQ", "Times better", "By round", "SealMQ's p50 and p99, ms")
 	for _, workload := range []string{
 		"send-16", "send-128", "receive-16", "topic-10", "topic-10-senders", "topic-10-shared", "topic-10-sidecar",
@@ -137,64 +146,197 @@ func writeCalls(t *testing.T, b *strings.Builder, v *Versus) {
 	}
 }
 
-// performanceFigures returns the rows of all comparisons, which must be from the same commit and machine.
-func performanceFigures(t *testing.T) string {
-	v, calls, noBroker := result(t, "peers"), result(t, "calls"), result(t, "no-broker")
-	for _, other := range []*Versus{calls, noBroker} {
-		if originOf(v) != originOf(other) || v.Machine.CPU != other.Machine.CPU {
-			t.Errorf("peers is from %s, and another from %s: run make bench-readme", originOf(v), originOf(other))
-		}
-	}
-	rows := slices.Concat(v.Rows, noBroker.Rows)
+// originFigures says for each result on which commit and machine it was measured, and how the peers were set up.
+func originFigures(t *testing.T) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "`make bench-readme` measured [these results](../../bench/results) on\n%s.\n", originOf(v))
-	fmt.Fprintf(&b, "The machine has %d cores: %s.\n", v.Machine.Cores, v.Machine.CPU)
-	b.WriteString("A row has the figures of the round with the median ratio.\n\n")
+	var rows []VersusRow
+	writeHeader(&b, "Result", "Command", "Commit", "Machine", "The disk syncs in", "Pinned to CPUs")
+	for _, set := range [][2]string{
+		{"peers", "throughput"}, {"latency", "latency"}, {"cloud", "cloud"}, {"keys", "keys"}, {"groups", "groups"},
+		{"jobs", "jobs"}, {"calls", "calls"}, {"no-broker", "calls"},
+	} {
+		v, pinned := result(t, set[0]), "Both sides"
+		if v.Unpinned {
+			pinned = "Nothing"
+		} else if set[1] != "calls" { // Only its peers were pinned as SealMQ was.
+			t.Errorf("%s has brokers that were not pinned alike: run make bench-%s", set[0], set[1])
+		}
+		writeCells(&b, fmt.Sprintf("[%s](../../bench/results/%[1]s.json)", set[0]), "`make bench-"+set[1]+"`",
+			commitOf(v), fmt.Sprintf("%d cores of %s", v.Machine.Cores, v.Machine.CPU),
+			thousands(v.Machine.FdatasyncP50US)+" µs", pinned)
+		rows = append(rows, v.Rows...)
+	}
+	b.WriteString("\n")
 	writeHeader(&b, "Peer", "Setup")
+	listed := map[string]bool{oneGroup: true}
 	for _, r := range rows {
-		if r.Workload == "send" {
+		if !listed[r.Peer] {
 			writeCells(&b, r.Peer, r.PeerSettings)
 		}
+		listed[r.Peer] = true
 	}
-	writeCalls(t, &b, calls)
-	for _, table := range []struct{ title, workload string }{
-		{"Sends per second", "send"},
-		{"Messages per second, end to end", "e2e"},
-		{"p99 at 2,000 sends per second, ms", "latency_p99"},
-		{"Copies per second, with ten subscribers", "topic-10"},
-	} {
-		b.WriteString("\n")
-		writeHeader(&b, table.title, "Peer", "SealMQ", "Times better")
+	return b.String()
+}
+
+// writeRound writes the figures of the row's round with the median ratio.
+func writeRound(b *strings.Builder, title string, r VersusRow) {
+	m := r.medianRound()
+	writeCells(b, title, r.format(m.Peer), r.format(m.Ours), ratioOf(r))
+}
+
+// formatPeers returns a table with a line for each peer that ran a workload.
+func formatPeers(t *testing.T, title, workload string, results ...string) string {
+	var b strings.Builder
+	writeHeader(&b, title, "Peer", "SealMQ", "Times better")
+	for _, name := range results {
+		rows := slices.DeleteFunc(result(t, name).Rows, func(r VersusRow) bool { return r.Workload != workload })
+		if len(rows) == 0 {
+			t.Errorf("%s has no result for %s", name, workload)
+		}
 		for _, r := range rows {
-			if r.Workload == table.workload {
-				m := r.medianRound()
-				writeCells(&b, r.Peer, r.format(m.Peer), r.format(m.Ours), ratioOf(r))
-			}
+			writeRound(&b, r.Peer, r)
 		}
 	}
 	return b.String()
+}
+
+func rateFigures(t *testing.T) string {
+	return strings.Join([]string{
+		formatPeers(t, "Sends per second", "send", "peers", "no-broker"),
+		formatPeers(t, "Messages per second, end to end", "e2e", "peers"),
+		formatPeers(t, "Copies per second, with ten subscribers", "topic-10", "peers"),
+	}, "\n")
+}
+
+func latencyFigures(t *testing.T) string {
+	return formatPeers(t, "p99 at 2,000 sends per second, ms", "latency_p99", "latency") + "\n" +
+		formatPeers(t, "Median of one sender that waits, ms", "single_p50", "latency")
+}
+
+func cloudFigures(t *testing.T) string {
+	v := result(t, "cloud")
+	return fmt.Sprintf("Here each round trip between two servers takes %g ms longer, and each fsync %g ms.\n\n",
+		float64(v.RoundTripUS)/1000, float64(v.FsyncDelayUS)/1000) +
+		formatPeers(t, "Median of one sender that waits, ms", "single_p50", "cloud") + "\n" +
+		formatPeers(t, "Messages per second, end to end", "e2e", "cloud")
+}
+
+func keyFigures(t *testing.T) string {
+	const peer = "nats-r3-default"
+	var b strings.Builder
+	v := result(t, "keys")
+	writeHeader(&b, "Messages per second", peer+", without keys", "SealMQ, with keys", "Times better",
+		"Against SealMQ without keys")
+	for _, load := range [][2]string{{"End to end", "e2e"}, {"From a backlog", "drain"}} {
+		r := rowOf(t, v.Rows, peer, load[1]+withKeys)
+		m := r.medianRound()
+		writeCells(&b, load[0], r.format(m.Peer), r.format(m.Ours), ratioOf(r),
+			ratioOf(rowOf(t, v.Within, load[1], load[1]+withKeys)))
+	}
+	return b.String()
+}
+
+func callFigures(t *testing.T) string {
+	var b strings.Builder
+	writeCalls(t, &b, result(t, "calls"))
+	return b.String()
+}
+
+func jobFigures(t *testing.T) string {
+	var b strings.Builder
+	v := result(t, "jobs")
+	writeHeader(&b, "From commit to effect", "River", "SealMQ", "Times better")
+	for _, load := range [][2]string{
+		{"Jobs per second, with defaults", "job-rate"},
+		{"Median latency at 100 jobs per second, with defaults, ms", "job-latency_p50"},
+		{"Jobs per second, with a poll or cooldown of 5 ms", "job-rate-5ms"},
+		{"Median latency at 100 jobs per second, with 5 ms, ms", "job-latency-5ms_p50"},
+	} {
+		writeRound(&b, load[0], rowOf(t, v.Rows, "river", load[1]))
+	}
+	return b.String()
+}
+
+// oneGroup is the peer that is SealMQ with one mail group.
+const oneGroup = "sealmq-one-group"
+
+// groupRow returns a workload's row with the sides exchanged, so that a ratio above 1 favours one group.
+func groupRow(t *testing.T, workload string) VersusRow {
+	r := rowOf(t, result(t, "groups").Rows, oneGroup, workload)
+	for i, f := range r.ByRound {
+		r.ByRound[i] = RoundFigures{
+			Ours: f.Peer, Peer: f.Ours, Ratio: 1 / f.Ratio, OursCPUUS: f.PeerCPUUS, PeerCPUUS: f.OursCPUUS,
+		}
+	}
+	r.RatioMin, r.RatioMax = 1/r.RatioMax, 1/r.RatioMin
+	return r
+}
+
+// cpuRow returns a row with the servers' CPU time for a message in place of the figures of r.
+func cpuRow(r VersusRow) (cpu VersusRow) {
+	var ratios []float64
+	for _, f := range r.ByRound {
+		ratio := f.PeerCPUUS / f.OursCPUUS
+		ratios = append(ratios, ratio)
+		cpu.ByRound = append(cpu.ByRound, RoundFigures{Ours: f.OursCPUUS, Peer: f.PeerCPUUS, Ratio: ratio})
+	}
+	cpu.RatioMedian, cpu.RatioMin, cpu.RatioMax = Spread(ratios)
+	return cpu
+}
+
+func groupFigures(t *testing.T) string {
+	var b strings.Builder
+	writeHeader(&b, "Load", "Four groups", "One group", "Times better")
+	moderate := groupRow(t, "latency_p99")
+	writeRound(&b, "200 sends per second: the nodes' CPU time for each, µs", cpuRow(groupRow(t, lowRate+"_p99")))
+	writeRound(&b, "2,000 sends per second: the nodes' CPU time for each, µs", cpuRow(moderate))
+	writeRound(&b, fmt.Sprintf("2,000 sends per second: p99 in %g s, ms", moderate.DurationS), moderate)
+	writeRound(&b, "Copies per second, with ten subscribers", groupRow(t, "topic-10"))
+	writeRound(&b, "Messages per second, end to end", groupRow(t, "e2e"))
+	return b.String()
+}
+
+// deployFigures says what one mail group gains.
+func deployFigures(t *testing.T) string {
+	countSavedCores := func(workload string, rate float64) float64 {
+		r := cpuRow(groupRow(t, workload))
+		m := r.medianRound()
+		return (m.Peer - m.Ours) * rate / 1e6
+	}
+	topic := groupRow(t, "topic-10")
+	return fmt.Sprintf("With one group, three nodes together save %.2f of a core at 200 sends per second, and %.2f at "+
+		"2,000.\nA topic with ten subscribers reaches %.2f times the rate.\n",
+		countSavedCores(lowRate+"_p99", 200), countSavedCores("latency_p99", latencyRate), topic.medianRound().Ratio)
 }
 
 // TestFigures: the documents must have the figures of the comparisons in results/, so that they cannot become outdated.
 // Whoever makes SealMQ faster or slower replaces these comparisons with new ones.
 func TestFigures(t *testing.T) {
 	writeFigures(t, "../README.md", readmeFigures(t))
-	writeFigures(t, "../docs/concepts/performance.md", performanceFigures(t))
+	writeFigures(t, "../docs/operating/deploy.md", deployFigures(t))
+	writeFigures(t, "../docs/concepts/performance.md", rateFigures(t), latencyFigures(t), cloudFigures(t),
+		keyFigures(t), callFigures(t), jobFigures(t), originFigures(t), groupFigures(t))
 }
 
-// writeFigures checks that a document has text where its figures belong. With -update it writes the text there.
-func writeFigures(t *testing.T, path, text string) {
+// writeFigures checks that a document has the texts in its places for figures. With -update it writes them there.
+func writeFigures(t *testing.T, path string, texts ...string) {
 	const begin, end = "<!-- figures: go test ./bench -run Figures -update -->\n", "<!-- end of figures -->"
 	b, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	before, rest, found := strings.Cut(string(b), begin)
-	_, after, closed := strings.Cut(rest, end)
-	if !found || !closed {
-		t.Fatal("there is no place for figures")
+	parts := strings.Split(string(b), begin)
+	if len(parts) != len(texts)+1 {
+		t.Fatalf("%s has %d places for %d sets of figures", path, len(parts)-1, len(texts))
 	}
-	want := before + begin + text + end + after
+	for i, text := range texts {
+		_, after, closed := strings.Cut(parts[i+1], end)
+		if !closed {
+			t.Fatalf("a place for figures in %s has no end", path)
+		}
+		parts[i+1] = text + end + after
+	}
+	want := strings.Join(parts, begin)
 	if *update {
 		err = os.WriteFile(path, []byte(want), 0o644)
 	} else if want != string(b) {

@@ -13,18 +13,17 @@ func TestPublishedChartsAreCurrent(t *testing.T) {
 	if err := drawPlots([]string{"--out", dir, "../results/peers.json"}); err != nil {
 		t.Fatal(err)
 	}
-	for _, name := range []string{"peers-throughput.svg", "peers-latency.svg"} {
-		drawn, err := os.ReadFile(filepath.Join(dir, name))
-		if err != nil {
-			t.Fatal(err)
-		}
-		published, err := os.ReadFile(filepath.Join("../results", name))
-		if err != nil || !bytes.Equal(drawn, published) {
-			t.Errorf("%s differs (%v); run: go run . plot --out ../results ../results/peers.json", name, err)
-		}
-		if bytes.Count(drawn, []byte("textLength=")) != bytes.Count(drawn, []byte("<text ")) {
-			t.Errorf("a text in %s has no width", name)
-		}
+	const name = "peers-throughput.svg"
+	drawn, err := os.ReadFile(filepath.Join(dir, name))
+	if err != nil {
+		t.Fatal(err)
+	}
+	published, err := os.ReadFile(filepath.Join("../results", name))
+	if err != nil || !bytes.Equal(drawn, published) {
+		t.Errorf("%s differs (%v); run: go run . plot --out ../results ../results/peers.json", name, err)
+	}
+	if bytes.Count(drawn, []byte("textLength=")) != bytes.Count(drawn, []byte("<text ")) {
+		t.Errorf("a text in %s has no width", name)
 	}
 }
 
