@@ -170,9 +170,10 @@ func (f *fanout) noteEnd(r *recipient) {
 	f.mu.Lock()
 	f.ended = append(f.ended, r)
 	f.open--
-	isLast := f.open == 0
-	f.mu.Unlock()
-	if o := f.message.extra; isLast || o != nil && o.onResult != nil || r.isEarly && r.err != nil {
+	o := f.message.extra
+	isAwaited := f.open == 0 || o != nil && o.onResult != nil || r.isEarly && r.err != nil
+	f.mu.Unlock() // From here on, awaitResults may change the recipient.
+	if isAwaited {
 		notify(f.news)
 	}
 }
