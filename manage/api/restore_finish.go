@@ -114,7 +114,7 @@ func (d BackupFinish) Render(p *Page) {
 	}
 	if len(d.RehearsalSigns) > 0 {
 		p.Line("\nThis may be a rehearsal, which must not be finished:\n  %s", strings.Join(d.RehearsalSigns, "\n  "))
-		p.Line("If the former cluster has stopped for good, add --not-rehearsal.")
+		p.Line("If the former cluster has stopped permanently, add --not-rehearsal.")
 	}
 	switch {
 	case d.Finished:

@@ -106,7 +106,7 @@ func NewCommand(a *cli.App) *cobra.Command {
 	c.Flags().StringSliceVar(&f.elsewhere, "elsewhere", nil,
 		"the `JOB` still runs on another machine, so do not revoke its identity")
 	c.Flags().StringVar(&f.code, "confirm", "", "`CODE` that is printed with the names and certificates to confirm")
-	c.Flags().BoolVar(&f.notRehearsal, "not-rehearsal", false, "confirm that the former cluster has stopped for good")
+	c.Flags().BoolVar(&f.notRehearsal, "not-rehearsal", false, "confirm that the former cluster is permanently down")
 	return c
 }
 
@@ -197,7 +197,7 @@ func (f *finisher) checkRestore(ctx context.Context) (err error) {
 		Exit: fail.ExitUsage, Code: "rehearsal",
 		Message: "this may be a rehearsal, so nothing was changed:\n  " + strings.Join(signs, "\n  "),
 		Hint: "a rehearsal must not get the real destination or replace the real kit. If the former cluster has " +
-			"stopped for good, add --not-rehearsal",
+			"stopped permanently, add --not-rehearsal",
 	}
 }
 
