@@ -3,6 +3,8 @@ package api
 import (
 	"fmt"
 	"strings"
+
+	"github.com/sealmq/sealmq/manage/doctor"
 )
 
 // Difference is one way in which a restored cluster differs from the lost one.
@@ -21,7 +23,7 @@ var RestoreDifferences = []Difference{
 	{"nodes", "Nodes have new keys and certificates, groups are placed anew, and removed nodes are forgotten"},
 	{"host_settings", "Zones, root key protection, the operator listener and network settings must be set again"},
 	{"backups", "Backups and the kit need backup finish. Erasures are outstanding until the old ones are pruned"},
-	{"statements", "Names and titles that the kit lacks are renewed only after org adopt, and erased ones never"},
+	{"statements", "Names and titles that the kit lacks are renewed only once confirmed, and erased ones never"},
 	{"certificates", "There is a new admin. renew has you confirm what the kit lacks, and needs unused ones as files"},
 	{"audit_log", "The audit log continues from the backup, with events for the restore and the ledger"},
 	{"history", "The history of traffic and health starts empty"},
@@ -69,7 +71,8 @@ func (d Changes) rows() (rows labeled) {
 		rows.addIf(s.Owns != "", "not renewed", "the title of %s for %s, which was withdrawn or never uploaded",
 			s.Name, s.Owns)
 	}
-	rows.addIf(d.Unconfirmed > 0, "to confirm", "%d name(s) and title(s), with: sealmq org adopt", d.Unconfirmed)
+	rows.addIf(d.Unconfirmed > 0, "to confirm", "%d name(s) and title(s), with: %s", d.Unconfirmed,
+		doctor.FinishRestore)
 	return rows
 }
 

@@ -131,7 +131,7 @@ func (d *diagnosis) checkBackupState() {
 		return k
 	}
 	if b.Signer == "" {
-		d.add(missed(noBackups), "", "backups are not set up").advise("sealmq backup init")
+		d.add(missed(noBackups), "", "backups are not set up").advise("%s", adviseOnSetUp(b))
 		return
 	}
 	if b.LedgerUnapplied != "" {

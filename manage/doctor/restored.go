@@ -35,13 +35,24 @@ func Unfinished(b *client.Backups, nodes []client.NodeStatus) []Finding {
 			continue
 		case b.Signer != "":
 			why, next = "the restored cluster has no backup schedule", "sealmq backup schedule --every 5m"
-		case len(b.Recipients) == 0:
-			next = InitWithRecipients("DESTINATION")
+		default:
+			next = adviseOnSetUp(b)
 		}
 		all.add(restoreUnfinished, name, "%s.\nIf you do not need it: sealmq backup dismiss %s", why, name).
 			advise("%s", next)
 	}
 	return all
+}
+
+// adviseOnSetUp returns the command that gives a cluster its backup destination.
+func adviseOnSetUp(b *client.Backups) string {
+	switch {
+	case !slices.Contains(b.ToDo, unfinishedBackups):
+		return "sealmq backup init"
+	case len(b.Recipients) == 0:
+		return InitWithRecipients("DESTINATION")
+	}
+	return FinishRestore
 }
 
 // setUpAgain has what a restore cannot carry over: what the former cluster had, and how to set it up again.

@@ -40,3 +40,24 @@ func TestRestoreIsUnfinishedUntilItIsDone(t *testing.T) {
 		}
 	}
 }
+
+// "backup init" alone would leave the kit, the renewals and the jobs undone, and does not recognize a rehearsal.
+func TestRestoredClusterGetsOneAdviceOnItsBackups(t *testing.T) {
+	for want, b := range map[string]client.Backups{
+		FinishRestore:                     {ToDo: []string{"backups"}, Recipients: []string{"a", "b"}},
+		InitWithRecipients("DESTINATION"): {ToDo: []string{"backups"}},
+		"sealmq backup init":              {Recipients: []string{"a", "b"}}, // The warning was dismissed.
+	} {
+		f := healthy()
+		b.Restored, f.Status.Backups = time.Now(), &b
+		advice := map[string]bool{}
+		for _, found := range Diagnose(f) {
+			if found.ID == "no_backups" || found.ID == "restore_unfinished" {
+				advice[found.Next] = true
+			}
+		}
+		if len(advice) != 1 || !advice[want] {
+			t.Errorf("the advice is %v instead of %s", advice, want)
+		}
+	}
+}
