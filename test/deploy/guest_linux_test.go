@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-// bootVariable tells the test inside the guest which boot this is.
+// bootVariable tells the test inside the guest which boot this is, as in "Node/2".
 const bootVariable = "DEPLOY_TEST_BOOT"
 
 // guestUnit runs this test program in the guest, and then ends the boot.
@@ -53,6 +53,13 @@ func newGuest(t *testing.T) guest {
 	return g
 }
 
+// copy returns a guest with a disk of its own.
+func (g guest) copy(t *testing.T) guest {
+	dir := t.TempDir()
+	run(t, "cp", "--sparse=always", g.dir+"/disk", dir)
+	return guest{kernel: g.kernel, dir: dir}
+}
+
 // boot runs the guest until it reboots, and checks that the test has passed there.
 func (g guest) boot(t *testing.T, name string) {
 	// With -icount, the guest's clock counts its instructions, so that a busy host causes no timeouts there.
@@ -62,6 +69,7 @@ func (g guest) boot(t *testing.T, name string) {
 		"-serial", "file:console", "-serial", "stdio", "-kernel", g.kernel, "-append",
 		"root=/dev/nvme0n1 rootwait rw console=ttyS0 quiet panic=-1 mitigations=off cryptomgr.notests no_timer_check "+
 			"systemd.wants=test.service systemd.setenv="+bootVariable+"="+name)
+	t.Log("boot", name)
 	var printed strings.Builder
 	c.Dir = g.dir
 	c.Stdout, c.Stderr = io.MultiWriter(t.Output(), &printed), os.Stderr
