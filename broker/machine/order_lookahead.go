@@ -26,7 +26,7 @@ const (
 	// maxWindow bounds the memory of the keys, and the millisecond or two that it takes to sort them.
 	maxWindow = 32 << 10
 	minWindow = 16
-	// creditPerMessage lets a lookahead finish a window while the receivers get a third of it.
+	// creditPerMessage lets a lookahead finish a window while the receivers get a third of it, if steps can spend it.
 	creditPerMessage = 4
 	// maxSavedSteps bounds the credit, which the commands of one entry could otherwise spend at once.
 	maxSavedSteps = 4
@@ -36,8 +36,8 @@ const (
 	minFound = 4
 )
 
-// maxStepCredit bounds a step, during which the group applies nothing else, to about two milliseconds. Tests lower it.
-var maxStepCredit = 256
+// maxStepCredit bounds a step, during which the group applies nothing else, to a millisecond or two. Tests lower it.
+var maxStepCredit = 128
 
 // noteLease records how far a lease has got, and pays for the next steps.
 func (a *lookahead) noteLease(highest uint64, messages int) {
