@@ -21,7 +21,8 @@ type Refusal string
 
 func (r Refusal) Error() string { return string(r) }
 
-const errNoDestination = Refusal("backups are not set up; run sealmq backup init first")
+const errNoDestination = Refusal("backups are not set up; run sealmq backup init first, " +
+	"or sealmq backup finish after a restore")
 
 // Status is the state of the cluster's backups.
 type Status struct {
