@@ -304,9 +304,10 @@ func deployFigures(t *testing.T) string {
 		return (m.Peer - m.Ours) * rate / 1e6
 	}
 	topic := groupRow(t, "topic-10")
-	return fmt.Sprintf("With one group, three nodes together save %.2f of a core at 200 sends per second, and %.2f at "+
-		"2,000.\nA topic with ten subscribers reaches %.2f times the rate.\n",
-		countSavedCores(lowRate+"_p99", 200), countSavedCores("latency_p99", latencyRate), topic.medianRound().Ratio)
+	return fmt.Sprintf("With one group, three nodes together save %.0f %% of a core at 200 sends per second, and "+
+		"%.0f %% at 2,000.\nA topic with ten subscribers reaches %.2f times the rate.\n",
+		100*countSavedCores(lowRate+"_p99", 200), 100*countSavedCores("latency_p99", latencyRate),
+		topic.medianRound().Ratio)
 }
 
 // TestFigures: the documents must have the figures of the comparisons in results/, so that they cannot become outdated.
