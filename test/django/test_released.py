@@ -1,0 +1,72 @@
+"""A project keeps working with what the application was released with. Add to this file, and change nothing in it."""
+
+import pytest
+from helpers import eventually
+
+from conftest import needs_tasks
+
+SETTINGS = """
+SEALMQ = {
+    "AROUND": "contextlib.nullcontext",
+    "CREDENTIALS": "shop.creds",
+    "DATABASE": "default",
+    "HANDLERS": {"shop.orders": "builtins.print"},
+    "RELAY_DATABASE": {"NAME": "shop"},
+    "SCHEMA": "queue",
+    "TRACING": False,
+}
+"""
+
+OPTIONS = """
+import datetime
+TASKS["default"]["OPTIONS"] = {"PREFIX": "shop.", "SENDERS": ["billing"], "TTL": datetime.timedelta(days=1)}
+"""
+
+TASK = """
+from django.tasks import task
+from sealmq.django.tasks import once
+from .models import Note
+
+@task
+@once
+def join(first, second):
+    Note.objects.create(text=first + second)
+"""
+
+WAITING_TASK = (
+    '{"id":"5d0c1e0e6c6b4d7c9d3f0a1b2c3d4e5f","task":"shop.released.join","args":["0.7"],"kwargs":{"second":".0"},'
+    '"priority":0,"enqueued_at":"2027-01-05T03:00:00+00:00","run_after":null}'
+)
+
+
+def test_the_settings_and_the_migration_stay(project):
+    project.install(SETTINGS)
+    project.manage("check")
+    assert "0001_initial" in project.manage("showmigrations sealmq")
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "sealmq_worker a b --concurrency 2 --time-limit 1.5 --grace 1.5",
+        "sealmq_outbox relay --keep 1d",
+        "sealmq_prune --days 90",
+    ],
+)
+def test_the_commands_keep_their_flags(project, line):
+    project.install()
+    command, *arguments = line.split()
+    project.execute(
+        "from django.core.management import load_command_class\n"
+        f"load_command_class('sealmq.django', {command!r}).create_parser('', '').parse_args({arguments})"
+    )
+
+
+@needs_tasks
+def test_a_waiting_task_still_runs(project, mq):
+    project.install(OPTIONS)
+    project.add("shop/released.py", TASK)
+    project.manage("migrate")
+    project.start_worker()
+    mq.send("shop.default", WAITING_TASK)
+    eventually(lambda: project.list_notes() == ["0.7.0"])
