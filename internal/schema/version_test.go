@@ -17,6 +17,7 @@ var versionCopies = []struct{ file, before string }{
 	{"package.json", npmVersion},
 	{"client/typescript/package.json", npmVersion},
 	{"client/typescript/package-lock.json", npmVersion},
+	{"test/pipeline/node/package-lock.json", npmVersion},
 	{"client/typescript/src/client/conn/software.ts", `const VERSION = '`},
 	{"client/python/sealmq/_version.py", `__version__ = "`},
 	{"deploy/helm/sealmq/Chart.yaml", `\nversion: `},
