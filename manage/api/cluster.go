@@ -261,8 +261,8 @@ func (d Clock) Render(p *Page) {
 	case d.HeldSeconds > 0:
 		p.Line("confirmed: the forward jump of %s is accepted, and expiry and delayed delivery resume",
 			human.Span(d.HeldSeconds))
-	default:
-		p.Line("nothing to confirm: the cluster's time follows the clocks of its nodes")
+	default: // A node that has just started may not have shown its hold yet, which this has ended all the same.
+		p.Line("confirmed: the cluster's time follows the clocks of its nodes")
 	}
 }
 
