@@ -9,7 +9,8 @@ type command struct {
 	isLenient bool // it begins with a cluster that does not enforce names
 }
 
-// firstDay creates the cluster. Its history has a former key of shop, on which a waiting message depends.
+// firstDay creates the cluster. Its history has a former key of shop, on which a waiting message depends. That
+// message waits as long as the test runs, which doctor would report after the default target-age.
 var firstDay = []string{
 	"sealmq service add billing --owns orders --out billing.creds",
 	"sealmq service add shop --sends orders --owns 'shop.>' --out shop.creds",
@@ -17,7 +18,7 @@ var firstDay = []string{
 	"sealmq id new local",
 	"sealmq grant add local manage local",
 	"sealmq --as local mailbox create local",
-	"sealmq --context billing.creds mailbox create orders",
+	"sealmq --context billing.creds mailbox create orders --set target-age=1d",
 	"sealmq --context shop.creds mailbox create shop.replies",
 	"sealmq --context shop.creds send orders waiting",
 	"sealmq --context shop.creds id rekey --yes; sealmq service update shop.creds",
