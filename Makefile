@@ -5,7 +5,7 @@ export CGO_ENABLED = 0
 export GOFLAGS += -trimpath
 # The modules that import SealMQ are built in a workspace, in which they share its packages too.
 WORKSPACE = GOWORK='$(CURDIR)/tools/modules.work'
-# The compiler of make packages and make vulns. It is newer than the toolchain of go.mod, which exact replay needs.
+# The compiler of make packages, vulns and fuzz. It is newer than the toolchain of go.mod, which exact replay needs.
 RELEASE_GO = GOTOOLCHAIN=go1.27.3 $(GO)
 GOVULNCHECK = golang.org/x/vuln/cmd/govulncheck@v1.10.0
 SYSTEMS = linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64
@@ -500,11 +500,12 @@ soak: ## the tests that take minutes or hours, at their full size
 	$(GO) test -timeout 0 $(SOAK) -long
 
 # Most targets are tiny, so each gets one CPU, and several run at a time. A failure does not stop the others.
+# The fuzzer of Go 1.26 can report the end of its time as a failure (golang/go#75804).
 FUZZTIME ?= 10s
 fuzz: ## every fuzz target for ten seconds on one CPU; FUZZTIME= for another time
 	@grep -ro --include='*_test.go' '^func Fuzz[A-Za-z0-9_]*' . | sed 's|/[^/]*:func | |' | \
 	  xargs -n 2 -P "$$(getconf _NPROCESSORS_ONLN)" sh -c \
-	  '$(GO) test -vet=off -run "^$$" -fuzz "^$$1$$" -fuzztime $(FUZZTIME) -parallel 1 "$$0" || { echo "$$1 has failed" >&2; exit 1; }'
+	  '$(RELEASE_GO) test -vet=off -run "^$$" -fuzz "^$$1$$" -fuzztime $(FUZZTIME) -parallel 1 "$$0" || { echo "$$1 has failed" >&2; exit 1; }'
 
 .PHONY: help ci release-check lint lint-tools lint-js-tools lint-shell lint-python lint-js lint-go rekeys test-repo build packages test-packages vulns demo test test-race test-full test-tools test-outbox test-postgres test-pipeline pipeline-tools test-js python-tools python-package test-python test-guides test-pip test-frameworks test-django test-django-versions bench-python conformance lies lies-planted interop interop-python test-celery test-java docs chart test-deploy browser check promises claims bench bench-peers bench-topics bench-readme $(PUBLISHED) bench-figures generate prove prove-sample sim sim-years sim-exact sim-planted stores vault soak fuzz
 .DEFAULT_GOAL := help
