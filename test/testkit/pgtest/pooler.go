@@ -7,10 +7,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/sealmq/sealmq/test/testkit"
 )
@@ -32,8 +30,6 @@ min_pool_size = 3
 log_connections = 0
 log_disconnections = 0
 `
-
-const restartDelay = time.Second
 
 // StartPooler starts PgBouncer in transaction mode, until the test ends. It returns a URL that leads through PgBouncer
 // to the same database, as the same user. A setting such as "pool_mode = session" overrides the default.
@@ -63,45 +59,11 @@ func (s *Server) StartPooler(tb testing.TB, databaseURL string, settings ...stri
 	password, _ := address.User.Password()
 	check(writeFile(users, fmt.Sprintf("%q %q\n", address.User.Username(), password)))
 	check(writeFile(config, fmt.Sprintf(poolerConfig, s.port.number, port.number, users)+strings.Join(settings, "\n")))
+	// PgBouncer 1.18 to 1.20 exit if a database connection closes while its statement is being cancelled.
 	pooler := supervise(tb, func() (*process, error) {
 		return startProcess(newCommand(program, config), filepath.Join(dir, "log"), syscall.SIGKILL)
 	})
 	address.Host = port.address()
 	check(pooler.awaitAnswer(address.String()))
 	return address.String()
-}
-
-// supervise starts a process, and returns it. Until the test ends, it replaces a process that has ended, as a service
-// manager does. PgBouncer 1.18 to 1.20 exit if a database connection closes while its statement is being cancelled.
-func supervise(tb testing.TB, start func() (*process, error)) *process {
-	tb.Helper()
-	first, err := start()
-	if err != nil {
-		tb.Fatal(err)
-	}
-	var supervisor sync.WaitGroup
-	stopping := make(chan struct{})
-	tb.Cleanup(func() {
-		close(stopping)
-		supervisor.Wait()
-	})
-	supervisor.Go(func() {
-		for running := first; ; {
-			select {
-			case <-stopping:
-				running.stop()
-				return
-			case <-running.ended:
-			}
-			log, _ := os.ReadFile(running.logFile)
-			tail := log[max(0, len(log)-1000):]
-			tb.Logf("%s has ended, and starts again. Its log ends with:\n%s", running.command.Path, tail)
-			time.Sleep(restartDelay)
-			if running, err = start(); err != nil {
-				tb.Error(err)
-				return
-			}
-		}
-	})
-	return first
 }

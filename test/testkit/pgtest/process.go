@@ -19,7 +19,10 @@ import (
 // nobody is the user and group of the programs if the test runs as root, which PostgreSQL and PgBouncer refuse.
 const nobody = 65534
 
-const startTimeout = 2 * time.Minute
+const (
+	startTimeout = 2 * time.Minute
+	restartDelay = time.Second
+)
 
 // findProgramDir returns the directory of PostgreSQL's programs, or "". Debian keeps them off the PATH.
 var findProgramDir = sync.OnceValue(func() string {
@@ -144,4 +147,39 @@ func (p *process) awaitAnswer(databaseURL string) error {
 func (p *process) stop() {
 	p.command.Process.Signal(p.stopSignal)
 	<-p.ended
+}
+
+// supervise starts a process, and returns it. Until the test ends, it replaces a process that has ended, as a service
+// manager does.
+func supervise(tb testing.TB, start func() (*process, error)) *process {
+	tb.Helper()
+	first, err := start()
+	if err != nil {
+		tb.Fatal(err)
+	}
+	var supervisor sync.WaitGroup
+	stopping := make(chan struct{})
+	tb.Cleanup(func() {
+		close(stopping)
+		supervisor.Wait()
+	})
+	supervisor.Go(func() {
+		for running := first; ; {
+			select {
+			case <-stopping:
+				running.stop()
+				return
+			case <-running.ended:
+			}
+			log, _ := os.ReadFile(running.logFile)
+			tail := log[max(0, len(log)-1000):]
+			tb.Logf("%s has ended, and starts again. Its log ends with:\n%s", running.command.Path, tail)
+			time.Sleep(restartDelay)
+			if running, err = start(); err != nil {
+				tb.Error(err)
+				return
+			}
+		}
+	})
+	return first
 }
