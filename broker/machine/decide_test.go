@@ -26,10 +26,12 @@ func TestPatterns(t *testing.T) {
 	}
 }
 
-// FuzzMatches compares matches with a regular expression that means the same as the pattern.
+// FuzzMatches compares Matches with a regular expression that means the same as the pattern.
 func FuzzMatches(f *testing.F) {
 	f.Add("a.*.>", "a.b.c.d")
 	f.Add("*", "..")
+	f.Add("*", ">")
+	f.Add("a.*.*", "a.>b.c>")
 	f.Fuzz(func(t *testing.T, pattern, name string) {
 		if CheckPattern(pattern) != nil || strings.Contains(name, "\n") || strings.IndexByte(name+pattern, 0) >= 0 ||
 			!utf8.ValidString(name+pattern) {
@@ -39,7 +41,7 @@ func FuzzMatches(f *testing.F) {
 		for i, token := range tokens {
 			switch token {
 			case "*":
-				tokens[i] = `[^.]+`
+				tokens[i] = `(?:[^.>][^.]*|>[^.]+)` // The token ">" can stand for several, so "*" does not match it.
 			case ">":
 				tokens[i] = `(?s:.+)`
 			default:
