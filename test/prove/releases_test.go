@@ -21,9 +21,13 @@ const (
 	fifthRelease = "cd9466f3"
 	// sixthRelease is 0.6.0, the first one with steps and external keys.
 	sixthRelease = "30cb4848"
+	// seventhRelease is 0.7.0, which has the feature level of 0.6.0.
+	seventhRelease = "753e9ce6"
 )
 
-var allReleases = []string{firstRelease, secondRelease, thirdRelease, fourthRelease, fifthRelease, sixthRelease}
+var allReleases = []string{
+	firstRelease, secondRelease, thirdRelease, fourthRelease, fifthRelease, sixthRelease, seventhRelease,
+}
 
 var lastRelease = flag.Bool("last-release", false, "tests that build each release build only the last one")
 
