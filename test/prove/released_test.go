@@ -197,6 +197,12 @@ func (c *cluster) level() int {
 	return int(c.command("upgrade status")[0].(map[string]any)["level"].(float64))
 }
 
+// version returns the version that the cluster's program reports.
+func (c *cluster) version() string {
+	c.t.Helper()
+	return field(c.command("version")[0], "version")
+}
+
 // A body longer than longText is replaced by its hash.
 const longText = 100
 

@@ -83,6 +83,8 @@ func TestRollingUpgrade(t *testing.T) {
 				}
 			}
 			tr.await(200)
+			// Until the product changes after a release, its source has the release's version.
+			versionsDiffer := program.version() != newer.version()
 			for _, binary := range []string{released, present} { // a step back, and forward again
 				c.Binary = binary
 				c.shutDown([]string{c.Nodes[0].Name})
@@ -107,7 +109,7 @@ func TestRollingUpgrade(t *testing.T) {
 				}
 				found := fmt.Sprint(newer.command("doctor --skip no_leader,link_down"))
 				for finding, want := range map[string]bool{
-					"versions_differ":    binary == released,
+					"versions_differ":    binary == released && versionsDiffer,
 					"upgrade_unfinished": binary == present && level < machine.Level,
 				} {
 					if strings.Contains(found, finding) != want {
