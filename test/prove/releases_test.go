@@ -4,6 +4,7 @@ import (
 	"flag"
 	"regexp"
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -47,4 +48,18 @@ func releases(t *testing.T) []string {
 		return allReleases[len(allReleases)-1:]
 	}
 	return allReleases
+}
+
+// The pages from which users install must follow the list of releases.
+func TestPagesNameTheLatestRelease(t *testing.T) {
+	last := allReleases[len(allReleases)-1]
+	for page, want := range map[string]string{
+		"README.md":                 "(commit `" + last + "`)",
+		"CHANGELOG.md":              "Commit `" + last + "`",
+		"docs/operating/install.md": "git checkout --detach " + last,
+	} {
+		if !strings.Contains(string(read("../../"+page)), want) {
+			t.Errorf("%s does not name the latest release with %q", page, want)
+		}
+	}
 }
