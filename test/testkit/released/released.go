@@ -13,8 +13,8 @@ import (
 	"testing"
 )
 
-const header = `# What the last release offered to programs, one promise a line. Later releases keep every line.
-# For a release, "make promises" adds what is new. It takes nothing away.
+const header = `# What the manual of the last release offered to programs, one promise a line. Delete a line only together with an
+# upgrade step in the changelog. For a release, "make promises" adds what is new.
 `
 
 // Check fails the test for each line of a file that is not among the present lines. If SEALMQ_RELEASE is set and no
