@@ -171,7 +171,7 @@ func (b *backups) once(ctx context.Context) (Run, error) {
 			return err
 		}
 		began := time.Now()
-		first, err = admin.New(b.operator).CreateBackup(ctx, client.BackupOptions{})
+		first, err = admin.New(b.operator).CreateBackup(ctx, admin.BackupOptions{})
 		r.FirstS = time.Since(began).Seconds()
 		return cmp.Or(err, stop())
 	})
@@ -180,7 +180,7 @@ func (b *backups) once(ctx context.Context) (Run, error) {
 	}
 	b.o.Progress("the next backup")
 	began := time.Now()
-	next, err := admin.New(b.operator).CreateBackup(ctx, client.BackupOptions{})
+	next, err := admin.New(b.operator).CreateBackup(ctx, admin.BackupOptions{})
 	if err != nil {
 		return Run{}, err
 	}

@@ -7,7 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/destination"
@@ -54,7 +53,7 @@ func (b *backups) measureSchedule(ctx context.Context, t Target, report *Report)
 	if b.signer, err = backup.ParseSigner(status.Signer); err != nil {
 		return err
 	}
-	if _, err := admin.New(b.operator).CreateBackup(ctx, client.BackupOptions{}); err != nil {
+	if _, err := admin.New(b.operator).CreateBackup(ctx, admin.BackupOptions{}); err != nil {
 		return err
 	}
 	ctx, stop := context.WithCancelCause(ctx)
@@ -101,11 +100,11 @@ func (b *backups) compareOnce(ctx context.Context) (Run, error) {
 		return Run{}, err
 	}
 	// The schedule begins with a recent backup, as if it had never been off.
-	before, err := admin.New(b.operator).CreateBackup(ctx, client.BackupOptions{})
+	before, err := admin.New(b.operator).CreateBackup(ctx, admin.BackupOptions{})
 	if err != nil {
 		return Run{}, err
 	}
-	if _, err := admin.New(b.operator).ScheduleBackups(ctx, client.BackupSchedule{Every: b.o.Every}); err != nil {
+	if _, err := admin.New(b.operator).ScheduleBackups(ctx, admin.BackupSchedule{Every: b.o.Every}); err != nil {
 		return Run{}, err
 	}
 	r := &ScheduleRun{QuietP99US: quiet.LatencyUS.P99}
@@ -138,7 +137,7 @@ func (b *backups) watchAge(ctx context.Context) (seconds float64, err error) {
 
 // endSchedule returns when the last scheduled backup has ended.
 func (b *backups) endSchedule(ctx context.Context) error {
-	status, err := admin.New(b.operator).ScheduleBackups(ctx, client.BackupSchedule{})
+	status, err := admin.New(b.operator).ScheduleBackups(ctx, admin.BackupSchedule{})
 	for err == nil && status.Run.Node != "" {
 		time.Sleep(statusEvery)
 		status, err = admin.New(b.operator).Backups(ctx)

@@ -157,7 +157,7 @@ func (l *load) measureConnections(ctx context.Context, all *services) (*Connecti
 		return nil, err
 	}
 	for _, g := range after.Groups {
-		if i := slices.IndexFunc(before.Groups, func(b client.GroupStatus) bool { return b.Group == g.Group }); i >= 0 {
+		if i := slices.IndexFunc(before.Groups, func(b admin.GroupStatus) bool { return b.Group == g.Group }); i >= 0 {
 			r.Terms = max(r.Terms, g.Term-before.Groups[i].Term)
 		}
 	}

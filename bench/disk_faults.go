@@ -82,7 +82,7 @@ func awaitHealth(ctx context.Context, operator *client.Client) error {
 		if err := beat.Sleep(ctx, time.Second); err != nil {
 			return err
 		}
-		if s, err := admin.New(operator).Status(ctx); err != nil || s.Health == client.HealthOK {
+		if s, err := admin.New(operator).Status(ctx); err != nil || s.Health == admin.HealthOK {
 			return err
 		}
 	}

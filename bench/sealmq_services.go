@@ -86,7 +86,7 @@ func (s *services) Open(ctx context.Context, mailboxes int) error {
 
 func (s *services) add(ctx context.Context, number int, authority *pki.Authority, o client.Options) error {
 	name, mailbox := serviceName(number), serviceMailbox(number)
-	grant := client.GrantSpec{Subject: name, Actions: "manage", Resource: name + ".>"}
+	grant := admin.GrantSpec{Subject: name, Actions: "manage", Resource: name + ".>"}
 	if _, _, err := admin.New(s.operator).EnsureGrant(ctx, grant); err != nil {
 		return err
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"testing"
 
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/client/internal/errs"
 )
 
@@ -13,7 +14,8 @@ func TestBadGrants(t *testing.T) {
 	for _, g := range [][3]string{
 		{"", "send", "box"}, {"a b", "send", "box"}, {"a", "fly", "box"}, {"a", "", "box"}, {"a", "send", "b*x"},
 	} {
-		if _, _, err := bob.AddGrant(context.Background(), g[0], g[1], g[2]); !errs.Is(err, CodeBadRequest) {
+		spec := admin.GrantSpec{Subject: g[0], Actions: g[1], Resource: g[2]}
+		if _, _, err := admin.New(bob).EnsureGrant(context.Background(), spec); !errs.Is(err, CodeBadRequest) {
 			t.Errorf("%q: %v", g, err)
 		}
 	}
@@ -22,8 +24,9 @@ func TestBadGrants(t *testing.T) {
 func TestStatus(t *testing.T) {
 	f := newFake(t, 3)
 	bob := f.client(t, "bob")
+	operator := admin.New(bob)
 	ctx := context.Background()
-	s, err := bob.Status(ctx)
+	s, err := operator.Status(ctx)
 	if err != nil || s.Health != "ok" || s.CanLose != 1 || len(s.Nodes) != 3 || len(s.Groups) != 3 ||
 		s.Cluster != bob.Cluster() {
 		t.Fatalf("%+v, %v", s, err)
@@ -32,7 +35,7 @@ func TestStatus(t *testing.T) {
 		t.Errorf("%+v", g)
 	}
 	f.setDown("n3", true)
-	s, err = bob.Status(ctx) // the others still name n3 as a leader
+	s, err = operator.Status(ctx) // the others still name n3 as a leader
 	if err != nil || s.Health != "no_leader" || s.CanLose != 0 || s.Nodes[2].State != "unreachable" ||
 		s.Nodes[0].State != "ok" {
 		t.Errorf("%+v, %v", s, err)
@@ -45,7 +48,7 @@ func TestStatusOfTwoLostNodes(t *testing.T) {
 	bob := f.client(t, "bob")
 	f.setDown("n4", true)
 	f.setDown("n5", true)
-	s, err := bob.Status(context.Background())
+	s, err := admin.New(bob).Status(context.Background())
 	if err != nil || s.Health != "degraded" || s.CanLose != 0 {
 		t.Errorf("%+v, %v", s, err)
 	}

@@ -15,6 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/fixture"
 	"github.com/sealmq/sealmq/client/internal/transport"
@@ -394,7 +395,7 @@ func TestGetCertificate(t *testing.T) {
 	for _, next := range []*tls.Certificate{new(f.ca.Issue("svc/renewed")), nil} {
 		current.Store(next)
 		surely(c.transport.AnyNode(t.Context())).End(errs.ErrConnLost)
-		if _, err := c.Status(t.Context()); err != nil || c.Principal() != "renewed" {
+		if _, err := admin.New(c).Status(t.Context()); err != nil || c.Principal() != "renewed" {
 			t.Errorf("connected as %s, %v", c.Principal(), err)
 		}
 	}

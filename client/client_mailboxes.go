@@ -560,8 +560,6 @@ func (c *Client) Mailboxes(ctx context.Context, f MailboxFilter) iter.Seq2[Mailb
 // ListMailboxes returns one page of mailboxes in name order. The page has up to limit mailboxes whose names start with
 // prefix and sort after the name in after. To get the following page, pass next as after. next is empty on the last
 // page.
-//
-// Deprecated: Use [Client.Mailboxes].
 func (c *Client) ListMailboxes(ctx context.Context, prefix, after string, limit int,
 ) (all []Mailbox, next string, err error) {
 	return c.fetchMailboxPage(ctx, prefix, after, limit)

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/settinglist"
 	"github.com/sealmq/sealmq/client/internal/transport"
@@ -92,30 +93,33 @@ func TestRepeatedAdministration(t *testing.T) {
 			t.Errorf("%v", err)
 		}
 		first(wire.TypeGrantAdd)
-		g, late, err := bob.AddGrant(ctx, "alice", "send,stat", "team.>")
+		operator := admin.New(bob)
+		spec := admin.GrantSpec{Subject: "alice", Actions: "send,stat", Resource: "team.>"}
+		g, late, err := operator.EnsureGrant(ctx, spec)
 		if err != nil || len(late) != 0 || g.Subject != "alice" || !slices.Equal(g.Actions, []string{"send", "stat"}) {
 			t.Errorf("%+v, %v", g, err)
 		}
-		if again, _, err := bob.AddGrant(ctx, "alice", "stat,send", "team.>"); err != nil || again.ID != g.ID {
+		spec.Actions = "stat,send"
+		if again, _, err := operator.EnsureGrant(ctx, spec); err != nil || again.ID != g.ID {
 			t.Errorf("%+v, %v", again, err)
 		}
-		if all, err := bob.ListGrants(ctx, ""); err != nil || len(all) != 1 {
+		if all, err := Collect(operator.Grants(ctx, admin.GrantFilter{})); err != nil || len(all) != 1 {
 			t.Errorf("%v, %v", all, err)
 		}
 		first(wire.TypeGrantRemove)
-		id, err := ParseGrantID(g.ID.String())
+		id, err := admin.ParseGrantID(g.ID.String())
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := bob.RemoveGrant(ctx, id); err != nil {
+		if _, err := operator.RemoveGrant(ctx, id); err != nil {
 			t.Error(err)
 		}
-		if _, err := bob.RemoveGrant(ctx, id); !errs.Is(err, CodeNotFound) {
+		if _, err := operator.RemoveGrant(ctx, id); !errs.Is(err, CodeNotFound) {
 			t.Errorf("%v", err)
 		}
 	}
 	for _, bad := range []string{"", "00", "zz00000000000000", "000000000000000000"} {
-		if _, err := ParseGrantID(bad); err == nil {
+		if _, err := admin.ParseGrantID(bad); err == nil {
 			t.Errorf("%q is a grant id", bad)
 		}
 	}
@@ -146,7 +150,7 @@ func TestConcurrentUse(t *testing.T) {
 							return err
 						}
 					case 3:
-						if _, err := bob.Status(ctx); err != nil {
+						if _, err := admin.New(bob).Status(ctx); err != nil {
 							return err
 						}
 					}

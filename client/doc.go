@@ -107,5 +107,5 @@
 // # Administration
 //
 // Package [github.com/sealmq/sealmq/client/admin] is the API for operators. It covers cluster status, grants, backups,
-// upgrades, erasure and the audit log. The [Client] methods that forward to it are deprecated.
+// upgrades, erasure and the audit log.
 package client

@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/fixture"
 	"github.com/sealmq/sealmq/client/internal/transport"
@@ -63,7 +64,7 @@ func TestGiveUpRefused(t *testing.T) {
 			}},
 			{"sending", func(ctx context.Context) error { _, err := alice.Send(ctx, "box", []byte("x")); return err }},
 			{"showing", func(ctx context.Context) error { _, err := alice.ShowMailbox(ctx, "box"); return err }},
-			{"status", func(ctx context.Context) error { _, err := alice.Status(ctx); return err }},
+			{"status", func(ctx context.Context) error { _, err := admin.New(alice).Status(ctx); return err }},
 			{"acking", func(ctx context.Context) error { return ms[0].Ack(ctx) }},
 			{"receiving", func(ctx context.Context) error {
 				_, err := own.Receive(ctx, "box", Wait(time.Second))
@@ -138,11 +139,15 @@ func TestNoLeader(t *testing.T) {
 		mustSend(t, alice, "box", "1")
 		f.lead("")
 		for name, call := range map[string]func() error{
-			"sending":       func() error { _, err := alice.Send(t.Context(), "box", []byte("x")); return err },
-			"receiving":     func() error { _, err := bob.Receive(t.Context(), "box"); return err },
-			"showing":       func() error { _, err := bob.ShowMailbox(t.Context(), "box"); return err },
-			"a first send":  func() error { _, err := bob.Send(t.Context(), "box", []byte("x")); return err },
-			"adding grants": func() error { _, _, err := bob.AddGrant(t.Context(), "x", "send", "y"); return err },
+			"sending":      func() error { _, err := alice.Send(t.Context(), "box", []byte("x")); return err },
+			"receiving":    func() error { _, err := bob.Receive(t.Context(), "box"); return err },
+			"showing":      func() error { _, err := bob.ShowMailbox(t.Context(), "box"); return err },
+			"a first send": func() error { _, err := bob.Send(t.Context(), "box", []byte("x")); return err },
+			"adding grants": func() error {
+				spec := admin.GrantSpec{Subject: "x", Actions: "send", Resource: "y"}
+				_, _, err := admin.New(bob).EnsureGrant(t.Context(), spec)
+				return err
+			},
 		} {
 			err := call()
 			e := asErrorOrNil(err)
@@ -308,7 +313,8 @@ func TestAdvice(t *testing.T) {
 	for _, tt := range []struct{ subject, resource, says string }{
 		{"", "box", `the subject ""`}, {"x y", "box", `the subject "x y"`}, {"x", "NO", `the resource "NO"`},
 	} {
-		_, _, err := alice.AddGrant(ctx, tt.subject, "send", tt.resource)
+		spec := admin.GrantSpec{Subject: tt.subject, Actions: "send", Resource: tt.resource}
+		_, _, err := admin.New(alice).EnsureGrant(ctx, spec)
 		if !errs.Is(err, CodeBadRequest) || !strings.Contains(err.Error(), tt.says) || errs.As(err).Hint == "" {
 			t.Errorf("%v", err)
 		}

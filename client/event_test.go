@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/client/internal/errs"
 )
 
@@ -155,8 +156,8 @@ func TestStartWithoutACluster(t *testing.T) {
 			"receive": func() error { return second(c.Receive(ctx, "box")) },
 			"create":  func() error { return second(c.CreateMailbox(ctx, "new")) },
 			"list":    func() error { return second(Collect(c.Mailboxes(ctx, MailboxFilter{}))) },
-			"status":  func() error { return second(c.Status(ctx)) },
-			"grant":   func() error { return second(Collect(c.Grants(ctx, GrantFilter{}))) },
+			"status":  func() error { return second(admin.New(c).Status(ctx)) },
+			"grant":   func() error { return second(Collect(admin.New(c).Grants(ctx, admin.GrantFilter{}))) },
 			"ack":     func() error { return c.Handles(handle).Ack(ctx)[0] },
 		} {
 			calls.Go(func() {

@@ -115,8 +115,8 @@ func TestAdvance(t *testing.T) {
 	})
 	t.Run("rate", func(t *testing.T) {
 		b := newBox(t, cluster, "rate")
-		limits := client.GrantLimits{Messages: client.Rate{Count: 1, PerSeconds: 86400}}
-		grant := client.GrantSpec{Subject: "shop", Actions: "send", Resource: b.name, Limits: &limits}
+		limits := admin.GrantLimits{Messages: admin.Rate{Count: 1, PerSeconds: 86400}}
+		grant := admin.GrantSpec{Subject: "shop", Actions: "send", Resource: b.name, Limits: &limits}
 		if _, _, err := admin.New(cluster.Admin()).EnsureGrant(t.Context(), grant); err != nil {
 			t.Fatal(err)
 		}

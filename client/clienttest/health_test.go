@@ -39,7 +39,7 @@ func newNewsroom(t *testing.T, enforce bool) *newsroom {
 	cluster.Grant("shop", "send", "news.>")
 	cluster.Grant("bob", "manage", "news.bob")
 	sure(n.connect("bob").CreateMailbox(t.Context(), "news.bob"))
-	grant := client.GrantSpec{Subject: "ann", Actions: "manage", Resource: "*.ann"}
+	grant := admin.GrantSpec{Subject: "ann", Actions: "manage", Resource: "*.ann"}
 	_, _, err := admin.New(cluster.Admin()).EnsureGrant(t.Context(), grant)
 	sure(0, err)
 	if !enforce {

@@ -68,7 +68,7 @@ func (c *Cluster) Grant(subject, actions, resource string) {
 func (c *Cluster) RemoveGrants(subject string) {
 	c.t.Helper()
 	c.do("removing the grants of "+subject, func(ctx context.Context) error {
-		grants, err := client.Collect(admin.New(c.admin).Grants(ctx, client.GrantFilter{Subject: subject}))
+		grants, err := client.Collect(admin.New(c.admin).Grants(ctx, admin.GrantFilter{Subject: subject}))
 		if err == nil && len(grants) == 0 {
 			return errors.New("the subject has no grants")
 		}

@@ -20,8 +20,8 @@ func TestLimitedSenderKeepsItsOrder(t *testing.T) {
 		if _, err := shop.CreateMailbox(ctx, "orders"); err != nil {
 			t.Fatal(err)
 		}
-		limits := client.GrantLimits{Messages: client.Rate{Count: 1500, PerSeconds: 1}}
-		spec := client.GrantSpec{Subject: "*", Actions: "send", Resource: ">", Limits: &limits}
+		limits := admin.GrantLimits{Messages: admin.Rate{Count: 1500, PerSeconds: 1}}
+		spec := admin.GrantSpec{Subject: "*", Actions: "send", Resource: ">", Limits: &limits}
 		if g, _, err := admin.New(cluster.Client("admin")).EnsureGrant(ctx, spec); g.Limits != limits {
 			t.Fatalf("%+v, %v", g, err)
 		}
@@ -49,8 +49,8 @@ func TestRateCountsAMessageOnce(t *testing.T) {
 		full := newBox(t, cluster, "b.full", client.MaxMessagesSetting(1), client.OpensSetting(client.OpensAll))
 		newBox(t, cluster, "b.paused", client.PauseSetting(true, false), client.OpensSetting(client.OpensAll))
 		full.send()
-		limits := client.GrantLimits{Messages: client.Rate{Count: 20, PerSeconds: 86400}}
-		spec := client.GrantSpec{Subject: "shop", Actions: "send", Resource: "b.*", Limits: &limits}
+		limits := admin.GrantLimits{Messages: admin.Rate{Count: 20, PerSeconds: 86400}}
+		spec := admin.GrantSpec{Subject: "shop", Actions: "send", Resource: "b.*", Limits: &limits}
 		if _, _, err := admin.New(operator).EnsureGrant(t.Context(), spec); err != nil {
 			t.Fatal(err)
 		}

@@ -191,7 +191,7 @@ func TestOneGrantForEveryOwnName(t *testing.T) {
 		wantCode(t, err, client.CodePermissionDenied)
 	}
 	operator := admin.New(cluster.Admin())
-	g := sure(client.Collect(operator.Grants(ctx, client.GrantFilter{Subject: "patients.*"})))
+	g := sure(client.Collect(operator.Grants(ctx, admin.GrantFilter{Subject: "patients.*"})))
 	if g[0].Resource != "{self}" {
 		t.Errorf("listed as %q", g[0].Resource)
 	}
@@ -204,7 +204,7 @@ func TestOneGrantForEveryOwnName(t *testing.T) {
 		"patients.>": client.CodeBadRequest, "*": client.CodePreconditionFailed,
 		"patients": client.CodePreconditionFailed, "patients.*.*": client.CodePreconditionFailed,
 	} {
-		spec := client.GrantSpec{Subject: subject, Actions: "manage", Resource: wire.OwnName}
+		spec := admin.GrantSpec{Subject: subject, Actions: "manage", Resource: wire.OwnName}
 		_, _, err := operator.EnsureGrant(ctx, spec)
 		wantCode(t, err, code)
 	}

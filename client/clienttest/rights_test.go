@@ -17,7 +17,7 @@ func TestSenderLosesItsGrant(t *testing.T) {
 	shop, operator := cluster.Client("shop"), cluster.Client("admin")
 	_, created := cluster.Client("billing").CreateMailbox(ctx, "billing")
 	_, sent := shop.Send(ctx, "billing", []byte("first"))
-	grants, listed := client.Collect(admin.New(operator).Grants(ctx, client.GrantFilter{Subject: "shop"}))
+	grants, listed := client.Collect(admin.New(operator).Grants(ctx, admin.GrantFilter{Subject: "shop"}))
 	if err := errors.Join(created, sent, listed); err != nil {
 		t.Fatal(err)
 	}
@@ -29,7 +29,7 @@ func TestSenderLosesItsGrant(t *testing.T) {
 		e.Outcome != client.Definite || !strings.HasSuffix(e.Hint, "grant add shop send billing") {
 		t.Errorf("without the grant: %v", err)
 	}
-	spec := client.GrantSpec{Subject: "shop", Actions: "send", Resource: "billing"}
+	spec := admin.GrantSpec{Subject: "shop", Actions: "send", Resource: "billing"}
 	if _, _, err := admin.New(operator).EnsureGrant(ctx, spec); err != nil {
 		t.Fatal(err)
 	}

@@ -161,10 +161,10 @@ func sampleDocuments() []api.Document {
 				Obstacle: "why"},
 			{Node: "n3", State: "unreachable"},
 		}},
-		api.ErasureOf(&client.Erasure{
+		api.ErasureOf(&admin.Erasure{
 			Cluster: "0a0b", Restored: true, Name: "m", Asked: time.Time(at), Backups: true,
 			SecretsUntil: time.Time(at),
-			Nodes: []client.NodeErasure{
+			Nodes: []admin.NodeErasure{
 				{Node: "n1", Signed: time.Time(at), Erased: true}, {Node: "n2", Doing: "working"}, {Node: "n3"},
 			},
 		}),
@@ -227,30 +227,30 @@ func sampleDocuments() []api.Document {
 			Summary: "what", Subject: "n2", Evidence: "one\ntwo", Next: "a command"}}},
 		api.Explanation{Condition: api.ConditionOf("Explanation", client.Mailbox{Name: "m", Owner: "hr"},
 			client.Condition{Ready: 3, WaitedMillis: 700_000, Troubles: 9}), Causes: []api.Finding{}},
-		api.CapacityOf(&client.Status{Nodes: []client.NodeStatus{
+		api.CapacityOf(&admin.Status{Nodes: []admin.NodeStatus{
 			{Node: "n1", Info: &wire.NodeInfo{Disk: wire.DiskInfo{Room: 5e10, Growth: 4e9, TrendMillis: 864e5}}},
 			{Node: "n2", Info: &wire.NodeInfo{Disk: wire.DiskInfo{Room: 2e10, Growth: -1, TrendMillis: 9e5}}},
 			{Node: "n3", Info: &wire.NodeInfo{Disk: wire.DiskInfo{Total: 1e11, Live: 1e6, Room: 3e10}}}, {Node: "n4"},
-		}, Groups: []client.GroupStatus{{}, {Group: 1}}}, api.Load{Rate: 100, BodyBytes: 1024, Keep: parse.Day}),
+		}, Groups: []admin.GroupStatus{{}, {Group: 1}}}, api.Load{Rate: 100, BodyBytes: 1024, Keep: parse.Day}),
 		// n1 stores half of the messages, so n2 is the limit although it has more room. n5 stores none.
-		api.CapacityOf(&client.Status{Nodes: []client.NodeStatus{
+		api.CapacityOf(&admin.Status{Nodes: []admin.NodeStatus{
 			{Node: "n1", Info: &wire.NodeInfo{Disk: wire.DiskInfo{Room: 2e10}}},
 			{Node: "n2", Info: &wire.NodeInfo{Disk: wire.DiskInfo{Room: 3e10}}}, {Node: "n3"}, {Node: "n4"},
 			{Node: "n5", Info: &wire.NodeInfo{Disk: wire.DiskInfo{Room: 1e9}}},
-		}, Groups: []client.GroupStatus{
+		}, Groups: []admin.GroupStatus{
 			{Voters: []string{"n1", "n2", "n3", "n4", "n5"}},
 			{Group: 1, Voters: []string{"n1", "n2", "n3"}}, {Group: 2, Voters: []string{"n2", "n3", "n4"}},
 		}}, api.Load{Rate: 100, BodyBytes: 1024, Keep: parse.Day}),
-		api.BackupStatusOf(&client.Backups{Restored: time.Time(at), Closed: true, Copies: 1, Members: 3},
+		api.BackupStatusOf(&admin.Backups{Restored: time.Time(at), Closed: true, Copies: 1, Members: 3},
 			time.Time(at)),
-		api.BackupStatusOf(&client.Backups{
+		api.BackupStatusOf(&admin.Backups{
 			Signer: "0a0b", Destination: "/b", Recipients: []string{"0c", "0d"}, Next: time.Time(at), Failure: "why",
-			Schedule: client.BackupSchedule{Every: time.Hour, Rate: 1e6}, LedgerEntries: 5, LedgerShipped: 4,
-			Run:      client.BackupRun{Node: "n2", Started: time.Time(at), Done: 6e8, Total: 9e8},
-			Newest:   client.Backup{Number: 17, Time: time.Time(at), Messages: 9, Bytes: 9000, Shipped: 1000},
+			Schedule: admin.BackupSchedule{Every: time.Hour, Rate: 1e6}, LedgerEntries: 5, LedgerShipped: 4,
+			Run:      admin.BackupRun{Node: "n2", Started: time.Time(at), Done: 6e8, Total: 9e8},
+			Newest:   admin.Backup{Number: 17, Time: time.Time(at), Messages: 9, Bytes: 9000, Shipped: 1000},
 			Damage:   admin.BackupDamage{Found: time.Time(at), Backup: 17, Objects: 1, Names: []string{"run/a"}},
 			Nodes:    []admin.BackupNode{{Node: "n1", Tested: true}, {Node: "n3", Tested: true, Reason: "why"}},
-			Verified: client.Backup{Number: 16, Time: time.Time(at).Add(-3 * parse.Day)},
+			Verified: admin.Backup{Number: 16, Time: time.Time(at).Add(-3 * parse.Day)},
 		}, time.Time(at).Add(10*time.Minute)),
 		api.BackupKey{Kind: "BackupKey", Key: "ann.key", Recipient: "ann.key.pub", Fingerprint: "0c"},
 		api.BackupMade{Kind: "BackupMade", BackupSummary: api.BackupSummary{BackupAge: api.BackupAge{Number: 17,
@@ -277,7 +277,7 @@ func sampleDocuments() []api.Document {
 		}, Names: []api.Statement{{Name: "shop", Owns: "shop.>", ExpiresAt: at}}, History: []api.Statement{},
 			Certificates: []api.DoubtedCertificate{{Name: "operator/eve", Issued: at, Why: "it is new", File: "a.crt"}},
 			Code:         "0a-0b", RehearsalSigns: []string{}, Next: "sealmq backup finish --yes",
-			Clocks: api.ClocksOf(&client.Status{TimeHeld: time.Hour, ClockAhead: 60e9, Nodes: []client.NodeStatus{
+			Clocks: api.ClocksOf(&admin.Status{TimeHeld: time.Hour, ClockAhead: 60e9, Nodes: []admin.NodeStatus{
 				{Node: "n1", Info: &wire.NodeInfo{}}, {Node: "n2", Info: &wire.NodeInfo{AheadMillis: 600_000}},
 				{Node: "n3"},
 			}}, time.Time(at)), Doctor: &api.Diagnosis{Kind: "Diagnosis", Items: []api.Finding{}}},
@@ -461,7 +461,7 @@ func TestExplain(t *testing.T) {
 	var b bytes.Buffer
 	for _, err := range []error{
 		fail.Usage("--max must be above zero"),
-		fail.ErrEmpty, fail.CannotStore[client.HealthNoQuorum],
+		fail.ErrEmpty, fail.CannotStore[admin.HealthNoQuorum],
 		partial.Err(), none.Err(), single.Err(),
 		fail.NotFound("look elsewhere", "no identity %q", "x"),
 		fail.Disk(syscall.EIO),

@@ -89,8 +89,8 @@ func (p *Plan) withdrawTitle(ctx context.Context, title Scope) error {
 }
 
 // ensureGrant creates a grant if it is missing, and changes its rate limits if wanted differs from present.
-func (p *Plan) ensureGrant(ctx context.Context, g Grant, present, wanted client.GrantLimits) error {
-	spec := client.GrantSpec{Subject: g.Subject, Actions: g.Actions.String(), Resource: g.Resource}
+func (p *Plan) ensureGrant(ctx context.Context, g Grant, present, wanted admin.GrantLimits) error {
+	spec := admin.GrantSpec{Subject: g.Subject, Actions: g.Actions.String(), Resource: g.Resource}
 	if present != wanted {
 		spec.Limits = &wanted
 	}

@@ -6,7 +6,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/manage/api"
@@ -40,7 +39,7 @@ func (s *state) export(say func(format string, args ...any)) api.Access {
 		switch t, limits := tables[g.Subject], f.grants[g]; {
 		case g.Actions == wire.ActionManage && f.titles[g.Scope]:
 			t.Owns = append(t.Owns, g.Resource)
-		case g.Actions == wire.ActionSend && limits == client.GrantLimits{}:
+		case g.Actions == wire.ActionSend && limits == admin.GrantLimits{}:
 			t.Sends = append(t.Sends, g.Resource)
 		default:
 			t.Grants = append(t.Grants, api.AccessGrant{

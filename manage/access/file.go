@@ -13,7 +13,6 @@ import (
 
 	"github.com/BurntSushi/toml"
 
-	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/schema"
 	"github.com/sealmq/sealmq/manage/fail"
@@ -125,12 +124,12 @@ func (r *fileReader) readService(subject string, value toml.Primitive) {
 				subject+"."+key)
 		case key == "owns":
 			for _, scope := range r.readScopes(subject, key, at) {
-				r.addGrant(Grant{scope, wire.ActionManage}, client.GrantLimits{}, at)
+				r.addGrant(Grant{scope, wire.ActionManage}, admin.GrantLimits{}, at)
 				r.addTitle(scope, at)
 			}
 		case key == "sends":
 			for _, scope := range r.readScopes(subject, key, at) {
-				r.addGrant(Grant{scope, wire.ActionSend}, client.GrantLimits{}, at)
+				r.addGrant(Grant{scope, wire.ActionSend}, admin.GrantLimits{}, at)
 			}
 		case key == "titles":
 			for _, scope := range r.readScopes(subject, key, at) {
@@ -226,7 +225,7 @@ func (r *fileReader) readGrant(subject string, fields map[string]any, at toml.Pr
 		r.reportAt(at, texts["on"]+texts["actions"], "a grant needs actions and on, as in %s", grantExample)
 		return
 	}
-	g, limits, wrong := Grant{Scope: Scope{subject, texts["on"]}}, client.GrantLimits{}, map[string]error{}
+	g, limits, wrong := Grant{Scope: Scope{subject, texts["on"]}}, admin.GrantLimits{}, map[string]error{}
 	wrong["on"] = g.checkResource()
 	g.Actions, wrong["actions"] = wire.ParseActions(strings.ReplaceAll(texts["actions"], " ", ""))
 	limits.Messages, wrong["rate"] = ParseRate(texts["rate"])
@@ -237,7 +236,7 @@ func (r *fileReader) readGrant(subject string, fields map[string]any, at toml.Pr
 			return
 		}
 	}
-	if limits != (client.GrantLimits{}) && g.Actions&wire.ActionSend == 0 {
+	if limits != (admin.GrantLimits{}) && g.Actions&wire.ActionSend == 0 {
 		r.reportAt(at, texts["actions"], "only a grant that includes send can have rate limits")
 		return
 	}
@@ -245,7 +244,7 @@ func (r *fileReader) readGrant(subject string, fields map[string]any, at toml.Pr
 }
 
 // addGrant adds a grant to the file. It records a problem if the file has the grant already with other rate limits.
-func (r *fileReader) addGrant(g Grant, limits client.GrantLimits, at toml.Primitive) {
+func (r *fileReader) addGrant(g Grant, limits admin.GrantLimits, at toml.Primitive) {
 	earlier, exists := r.file.grants[g]
 	if !exists && len(r.file.grants) == mostRules {
 		r.reportExcess(at, g.Resource, "grants")

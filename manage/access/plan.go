@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/ca"
@@ -131,7 +131,7 @@ func (p *Plan) planGrants() {
 }
 
 // dropsLimit reports whether wanted lacks a rate limit that present has.
-func dropsLimit(present, wanted client.GrantLimits) bool {
+func dropsLimit(present, wanted admin.GrantLimits) bool {
 	return present.Messages.Count > 0 && wanted.Messages.Count == 0 ||
 		present.Bytes.Count > 0 && wanted.Bytes.Count == 0
 }
@@ -196,7 +196,7 @@ func (f *File) composeAdd(name string, grants []Grant) string {
 	for _, g := range grants {
 		if g.Actions == wire.ActionManage && f.titles[g.Scope] {
 			words = append(words, "--owns '"+g.Resource+"'")
-		} else if g.Actions == wire.ActionSend && f.grants[g] == (client.GrantLimits{}) {
+		} else if g.Actions == wire.ActionSend && f.grants[g] == (admin.GrantLimits{}) {
 			words = append(words, "--sends '"+g.Resource+"'")
 		}
 	}

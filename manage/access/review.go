@@ -80,7 +80,7 @@ func (p Proposal) listScopes(resources []string) (all []Scope) {
 // A survey is the part of a cluster's access that a caller can read quickly.
 type survey struct {
 	rules
-	grantIDs    map[Grant]client.GrantID
+	grantIDs    map[Grant]admin.GrantID
 	signedNames []string
 	hasKey      bool // the organisation's key is here, and so is its whole register
 	seesAll     bool // the cluster has listed the grants of all services
@@ -89,14 +89,14 @@ type survey struct {
 // surveyAccess reads the grants, valid titles and signed names from the CA directory and the cluster. It leaves out
 // what it cannot read.
 func (c Cluster) surveyAccess(ctx context.Context) *survey {
-	v := &survey{rules: newRules(), grantIDs: map[Grant]client.GrantID{}}
+	v := &survey{rules: newRules(), grantIDs: map[Grant]admin.GrantID{}}
 	var statements []*org.Statement
 	if signer, _ := ca.OpenOrganisation(c.CA); signer != nil {
 		statements, _ = signer.Statements() // Renewals report a damaged file.
 		v.hasKey = signer.CanSign()
 	}
 	if c.Client != nil {
-		grants, err := client.Collect(admin.New(c.Client).Grants(ctx, client.GrantFilter{}))
+		grants, err := client.Collect(admin.New(c.Client).Grants(ctx, admin.GrantFilter{}))
 		for _, g := range grants {
 			v.grants[grantOf(g)], v.grantIDs[grantOf(g)] = g.Limits, g.ID
 		}

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/wire"
@@ -26,16 +26,16 @@ type Grant struct {
 
 // rules say who may do what, according to a file or a cluster.
 type rules struct {
-	grants map[Grant]client.GrantLimits
+	grants map[Grant]admin.GrantLimits
 	titles map[Scope]bool
 	quotas map[string]uint64 // by owner, which may be admin.EveryOwner
 }
 
 func newRules() rules {
-	return rules{map[Grant]client.GrantLimits{}, map[Scope]bool{}, map[string]uint64{}}
+	return rules{map[Grant]admin.GrantLimits{}, map[Scope]bool{}, map[string]uint64{}}
 }
 
-func grantOf(g client.Grant) Grant {
+func grantOf(g admin.Grant) Grant {
 	actions, _ := wire.ParseActions(strings.Join(g.Actions, ","))
 	return Grant{Scope{g.Subject, g.Resource}, actions}
 }

@@ -32,7 +32,7 @@ type Cluster struct {
 type state struct {
 	rules
 	organisation
-	grantIDs map[Grant]client.GrantID
+	grantIDs map[Grant]admin.GrantID
 	services map[string]*service // a grant alone does not prove that a name is a service
 
 	development bool // the cluster is that of "sealmq dev"
@@ -63,11 +63,11 @@ func (c Cluster) readState(ctx context.Context, mayGuess bool) (*state, error) {
 		return nil, fail.NeedsAdmin(c.Client, err)
 	}
 	s := &state{
-		rules: newRules(), grantIDs: map[Grant]client.GrantID{}, services: map[string]*service{},
+		rules: newRules(), grantIDs: map[Grant]admin.GrantID{}, services: map[string]*service{},
 		stored: map[Scope][]*org.Statement{}, registered: map[Scope]*org.Statement{},
 		development: tree.IsDevelopment(c.CA),
 	}
-	for g, err := range cluster.Grants(ctx, client.GrantFilter{}) {
+	for g, err := range cluster.Grants(ctx, admin.GrantFilter{}) {
 		if err != nil {
 			return nil, err
 		}
@@ -228,7 +228,7 @@ func (s *state) addIssued(certificates []*pki.Certificate) {
 }
 
 // addBlocks marks the services whose newest certificate is older than their block.
-func (s *state) addBlocks(blocks []client.Block) {
+func (s *state) addBlocks(blocks []admin.Block) {
 	for _, b := range blocks {
 		if isServiceName(b.Principal) {
 			blocked := s.addService(b.Principal, time.Time{})

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/envelope"
 )
 
@@ -127,7 +128,7 @@ type Grant struct {
 }
 
 // GrantOf describes a grant. Inside a list, kind is empty.
-func GrantOf(kind string, g client.Grant) Grant {
+func GrantOf(kind string, g admin.Grant) Grant {
 	return Grant{
 		Kind: kind, ID: g.ID.String(), Subject: g.Subject, Actions: g.Actions, Resource: g.Resource,
 		Rate: Rate(g.Limits.Messages), Bytes: Rate(g.Limits.Bytes),
@@ -200,7 +201,7 @@ type BlockItem struct {
 }
 
 // BlocksOf describes blocks. The result is never nil.
-func BlocksOf(blocks []client.Block) []BlockItem {
+func BlocksOf(blocks []admin.Block) []BlockItem {
 	items := []BlockItem{}
 	for _, b := range blocks {
 		items = append(items, BlockItem{b.Principal, Time(b.Before), b.By, Time(b.At)})

@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 )
 
 // AccessLastLine ends an access file. A file without it may have been cut off.
@@ -116,7 +116,7 @@ func ExactSize(bytes uint64) string {
 }
 
 // DescribeLimits returns the rate limits of a grant, or "" if it has none.
-func DescribeLimits(l client.GrantLimits) string {
+func DescribeLimits(l admin.GrantLimits) string {
 	var parts []string
 	if l.Messages.Count > 0 {
 		parts = append(parts, Rate(l.Messages).text(""))

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 )
 
 // AuditVerified is the result of "audit verify".
@@ -81,7 +81,7 @@ type AuditEvent struct {
 }
 
 // AuditEventOf describes an event. Inside a list, kind is empty.
-func AuditEventOf(kind string, e *client.AuditEvent) AuditEvent {
+func AuditEventOf(kind string, e *admin.AuditEvent) AuditEvent {
 	d := AuditEvent{
 		Kind: kind, Number: e.Number, Time: Time(e.Time).String(), By: e.By, Act: e.Act, Subject: e.Subject,
 		Count: e.Count, Detail: e.Detail,
@@ -94,7 +94,7 @@ func AuditEventOf(kind string, e *client.AuditEvent) AuditEvent {
 }
 
 // AuditLineOf describes an event as a line of an export. group is 0 for the audit log.
-func AuditLineOf(group uint16, e *client.AuditEvent) AuditEvent {
+func AuditLineOf(group uint16, e *admin.AuditEvent) AuditEvent {
 	d := AuditEventOf(AuditEventKind, e)
 	if group != 0 {
 		d.Kind, d.Group = AccessRecordKind, group

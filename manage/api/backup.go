@@ -9,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/backup/exactness"
 	"github.com/sealmq/sealmq/internal/backup/position"
@@ -54,7 +53,7 @@ type BackupSummary struct {
 }
 
 // BackupSummaryOf describes a backup, and returns nil for the zero value.
-func BackupSummaryOf(b client.Backup, now time.Time) *BackupSummary {
+func BackupSummaryOf(b admin.Backup, now time.Time) *BackupSummary {
 	if b.Time.IsZero() {
 		return nil
 	}
@@ -118,7 +117,7 @@ type BackupStatus struct {
 }
 
 // BackupStatusOf describes a cluster's backups at the time now.
-func BackupStatusOf(b *client.Backups, now time.Time) *BackupStatus {
+func BackupStatusOf(b *admin.Backups, now time.Time) *BackupStatus {
 	d := &BackupStatus{
 		Kind: "BackupStatus", Destination: b.Destination, Signer: b.Signer, Head: BackupHead(b).String(),
 		Recipients: append([]string{}, b.Recipients...), Notes: b.Notes, EveryS: int64(b.Schedule.Every.Seconds()),
@@ -320,7 +319,7 @@ type BackupRun struct {
 }
 
 // BackupHead returns the newest backup and ledger entry that the cluster has written to the destination.
-func BackupHead(b *client.Backups) position.Head {
+func BackupHead(b *admin.Backups) position.Head {
 	if b.Newest.Time.IsZero() {
 		return position.Head{Ledger: b.LedgerShipped}
 	}

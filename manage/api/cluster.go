@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/human"
 	"github.com/sealmq/sealmq/internal/schema"
 	"github.com/sealmq/sealmq/manage/doctor"
@@ -33,7 +33,7 @@ type Status struct {
 }
 
 // StatusOf describes the status of a cluster.
-func StatusOf(s *client.Status) Status {
+func StatusOf(s *admin.Status) Status {
 	d := Status{
 		Kind: "Status", Cluster: s.Cluster, Health: s.Health, CanLose: s.CanLose,
 		Nodes: []StatusNode{}, Groups: []StatusGroup{}, Stores: s.Stores(), Disagreeing: s.Disagreeing,
@@ -86,7 +86,7 @@ func (d Status) Render(p *Page) {
 	}
 	if d.Time != nil {
 		d.Time.renderWarning(p)
-	} else if d.Health == client.HealthDegraded {
+	} else if d.Health == admin.HealthDegraded {
 		p.Line("run sealmq doctor to find the cause")
 	}
 	leads := map[string][]string{}
@@ -152,7 +152,7 @@ func (d Status) Render(p *Page) {
 
 // stoppedGroups returns the mail groups without a running leader, if the cluster still stores messages in others.
 func (d Status) stoppedGroups() (groups []int) {
-	if d.Health != client.HealthNoQuorum && d.Health != client.HealthNoLeader {
+	if d.Health != admin.HealthNoQuorum && d.Health != admin.HealthNoLeader {
 		return nil
 	}
 	for _, g := range d.Groups {
@@ -231,7 +231,7 @@ type TimeState struct {
 }
 
 // TimeStateOf returns the time state of a cluster, which is the zero value if the time is normal.
-func TimeStateOf(s *client.Status) TimeState {
+func TimeStateOf(s *admin.Status) TimeState {
 	return TimeState{int64(s.TimeHeld / time.Second), int64(s.TimeAhead / time.Second)}
 }
 
@@ -354,7 +354,7 @@ type KeysNode struct {
 }
 
 // KeysNodeOf describes the keys of a node, or the error of asking for them.
-func KeysNodeOf(n client.NodeKeys) KeysNode {
+func KeysNodeOf(n admin.NodeKeys) KeysNode {
 	state := "ok"
 	if n.Err != nil {
 		state = fail.Explain(n.Err).Code
@@ -418,7 +418,7 @@ type Capacity struct {
 const leastCopies = 3
 
 // CapacityOf calculates the capacity of a cluster, with a plan if l has a rate.
-func CapacityOf(s *client.Status, l Load) Capacity {
+func CapacityOf(s *admin.Status, l Load) Capacity {
 	d := Capacity{
 		Kind: "Capacity", RoomBytes: math.MaxInt64, BodyBytes: l.BodyBytes,
 		MessageBytes: doctor.MessageBytes(l.BodyBytes), MailboxBytes: doctor.MailboxBytes,

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/human"
 )
 
@@ -432,7 +433,7 @@ type Erasure struct {
 }
 
 // ErasureOf describes a certificate of erasure.
-func ErasureOf(e *client.Erasure) Erasure {
+func ErasureOf(e *admin.Erasure) Erasure {
 	d := Erasure{
 		Kind: "Erasure", State: "complete", Name: e.Name, ID: hex.EncodeToString(e.ID[:]), Cluster: e.Cluster,
 		Restored: e.Restored, AskedAt: Time(e.Asked), Backups: e.Backups, Shipped: e.Shipped,

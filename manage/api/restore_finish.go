@@ -4,7 +4,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 )
 
 // The states of a [FinishStep].
@@ -68,7 +68,7 @@ type NodeClock struct {
 }
 
 // ClocksOf returns the times in a status, when this machine's clock shows now.
-func ClocksOf(s *client.Status, now time.Time) Clocks {
+func ClocksOf(s *admin.Status, now time.Time) Clocks {
 	d := Clocks{TimeState: TimeStateOf(s), Here: Time(now.Round(time.Second)), Nodes: []NodeClock{}}
 	for _, n := range s.Nodes {
 		clock := NodeClock{Node: n.Node}

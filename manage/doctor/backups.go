@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/backup/exactness"
 )
@@ -17,7 +16,7 @@ import (
 const lateShort, lateLong = 30 * time.Second, 10 * time.Minute
 
 // isOverdue reports whether backups have a schedule, and the newest one is too old for it.
-func isOverdue(b *client.Backups, now time.Time) bool {
+func isOverdue(b *admin.Backups, now time.Time) bool {
 	every := b.Schedule.Every
 	return every > 0 && now.Sub(b.Newest.Time) > min(3*every+lateShort, 2*every+lateLong)
 }
@@ -26,16 +25,16 @@ func isOverdue(b *client.Backups, now time.Time) bool {
 const releasedLevel = 3
 
 // Backups returns the findings about a cluster's backups that keep their state from being OK.
-func Backups(b *client.Backups, now time.Time) []Finding {
-	d := &diagnosis{Facts: &Facts{Now: now, Status: &client.Status{Backups: b}}}
+func Backups(b *admin.Backups, now time.Time) []Finding {
+	d := &diagnosis{Facts: &Facts{Now: now, Status: &admin.Status{Backups: b}}}
 	d.checkBackupState()
 	return d.findings
 }
 
 // BackupWarnings returns the findings that need an operator, but leave the state of the backups OK. Scripts rely on the
 // exit code of "backup status --strict", so later kinds of findings are no part of that state.
-func BackupWarnings(b *client.Backups) []Finding {
-	d := &diagnosis{Facts: &Facts{Status: &client.Status{Backups: b}}}
+func BackupWarnings(b *admin.Backups) []Finding {
+	d := &diagnosis{Facts: &Facts{Status: &admin.Status{Backups: b}}}
 	d.checkNewerBackup()
 	d.checkDrill()
 	return d.findings
@@ -49,7 +48,7 @@ func (d *diagnosis) checkBackups() {
 	d.checkBackupExactness()
 }
 
-// NewerBackupID is the ID of the finding about [client.Backups.Newer], by which an operator dismisses it.
+// NewerBackupID is the ID of the finding about [admin.Backups.Newer], by which an operator dismisses it.
 const NewerBackupID = "newer_backup"
 
 // DescribeNewerBackup says what a backup has more than some groups, and what the operator should do about it.
@@ -123,7 +122,7 @@ func (d *diagnosis) checkBackupState() {
 	}
 	// A cluster that was restored has had backups, so it is not without them by choice, unless an operator has said so.
 	// Nodes of 0.2.0 cannot be told.
-	older := slices.ContainsFunc(d.Status.Nodes, func(n client.NodeStatus) bool { return n.Level == releasedLevel })
+	older := slices.ContainsFunc(d.Status.Nodes, func(n admin.NodeStatus) bool { return n.Level == releasedLevel })
 	missed := func(k Kind) Kind {
 		if !b.Restored.IsZero() && (older || slices.Contains(b.ToDo, unfinishedBackups)) {
 			k.Severity, k.rank = Warning, backupFailing.rank
@@ -176,7 +175,7 @@ func (d *diagnosis) checkBackupState() {
 
 // checkBackupDamage reports damaged or missing files at the backup destination, including damage that has been
 // repaired.
-func (d *diagnosis) checkBackupDamage(b *client.Backups) {
+func (d *diagnosis) checkBackupDamage(b *admin.Backups) {
 	damage := &b.Damage
 	found := formatTime(damage.Found.UnixMilli())
 	switch {

@@ -4,19 +4,18 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 )
 
-func soundBackups(now time.Time) *client.Backups {
-	return &client.Backups{
-		Signer: "0a", Newest: client.Backup{Time: now}, Schedule: client.BackupSchedule{Every: 24 * time.Hour},
+func soundBackups(now time.Time) *admin.Backups {
+	return &admin.Backups{
+		Signer: "0a", Newest: admin.Backup{Time: now}, Schedule: admin.BackupSchedule{Every: 24 * time.Hour},
 		Nodes: []admin.BackupNode{{Node: "n1", Tested: true}, {Node: "n2", Reason: "it is down"}},
 	}
 }
 
 func TestBackupFindings(t *testing.T) {
-	var b *client.Backups
+	var b *admin.Backups
 	now := time.Now()
 	for i, test := range []struct {
 		want   string
@@ -38,12 +37,12 @@ func TestBackupFindings(t *testing.T) {
 		{"", func() { b.Schedule.Every, b.Newest.Time = 10*time.Second, now.Add(-time.Minute) }},
 		{"warning backup_failing", func() { b.Schedule.Every, b.Newest.Time = time.Second, now.Add(-time.Minute) }},
 		{"warning backup_failing", func() { b.Newest.Time = now.Add(-49 * time.Hour) }},
-		{"warning backup_failing", func() { b.Newest, b.Retrying = client.Backup{}, "503" }},
+		{"warning backup_failing", func() { b.Newest, b.Retrying = admin.Backup{}, "503" }},
 		{"note no_schedule", func() { b.Schedule.Every = 0 }},
 		{"warning no_schedule", func() { b.Schedule.Every, b.Restored = 0, now }},
 		{"note no_backups", func() { b.Signer = "" }},
 		{"warning no_backups", func() { b.Signer, b.Restored = "", now }},
-		{"warning no_backups", func() { b.Newest, b.Restored = client.Backup{}, now }},
+		{"warning no_backups", func() { b.Newest, b.Restored = admin.Backup{}, now }},
 		{"note no_backups", func() { b.Signer, b.Restored, b.ToDo = "", now, nil }},
 	} {
 		b = soundBackups(now)

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -46,7 +46,7 @@ func (d *diagnosis) findMostCurrentNode() *wire.NodeInfo {
 	if len(d.Status.Groups) > 0 {
 		applied = d.Status.Groups[0].Applied
 	}
-	best := slices.MaxFunc(nodes, func(a, b client.NodeStatus) int {
+	best := slices.MaxFunc(nodes, func(a, b admin.NodeStatus) int {
 		return cmp.Compare(applied[a.Node], applied[b.Node])
 	})
 	return best.Info
@@ -123,7 +123,7 @@ func (d *diagnosis) checkNodeCertificates() {
 
 // hasCertificateFromSigner reports whether a node has a certificate with the same signer as c. With authority, it looks
 // at the CAs that the node trusts, and otherwise at the node's own certificates.
-func hasCertificateFromSigner(n client.NodeStatus, c wire.CertificateInfo, authority bool) bool {
+func hasCertificateFromSigner(n admin.NodeStatus, c wire.CertificateInfo, authority bool) bool {
 	return slices.ContainsFunc(n.Info.Certificates, func(own wire.CertificateInfo) bool {
 		return own.Authority == authority && own.Signer == c.Signer
 	})

@@ -28,12 +28,12 @@ import (
 type Facts struct {
 	Now time.Time
 
-	Status      *client.Status
+	Status      *admin.Status
 	Unreachable error // why Status is nil
 	Outage      error // the first failed query that shows a group to be out of service
 	Troubled    *client.Survey
-	Blocks      []client.Block
-	Keys        []client.NodeKeys
+	Blocks      []admin.Block
+	Keys        []admin.NodeKeys
 	Starts      map[string]string // by node: why the node would fail to restart
 
 	Layout      *admin.Layout // nil if it is unknown
@@ -134,8 +134,8 @@ func Diagnose(f *Facts) []Finding {
 }
 
 // nodesWithInfo returns the nodes that have reported their details, so that their Info is not nil.
-func (d *diagnosis) nodesWithInfo() []client.NodeStatus {
-	return slices.DeleteFunc(slices.Clone(d.Status.Nodes), func(n client.NodeStatus) bool { return n.Info == nil })
+func (d *diagnosis) nodesWithInfo() []admin.NodeStatus {
+	return slices.DeleteFunc(slices.Clone(d.Status.Nodes), func(n admin.NodeStatus) bool { return n.Info == nil })
 }
 
 func joinList(items []string) string { return strings.Join(items, ", ") }
@@ -149,7 +149,7 @@ func formatCount(n uint64) string { return human.Count(int64(n)) }
 func formatTime(millis int64) string { return time.UnixMilli(millis).UTC().Format(time.RFC3339) }
 
 // Obstacles returns the problems that prevent a cluster from storing messages, or nil if it can store them.
-func Obstacles(s *client.Status) []Finding {
+func Obstacles(s *admin.Status) []Finding {
 	if s.Stores() {
 		return nil
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -20,9 +21,9 @@ func ids(all []Finding) string {
 
 func healthy() *Facts {
 	f := NewFacts()
-	f.Status = &client.Status{
-		Health: client.HealthOK, CanLose: 1, Backups: soundBackups(f.Now),
-		Groups: []client.GroupStatus{{
+	f.Status = &admin.Status{
+		Health: admin.HealthOK, CanLose: 1, Backups: soundBackups(f.Now),
+		Groups: []admin.GroupStatus{{
 			Leader: "n1", Level: 3, Commit: 1e6, Applied: map[string]uint64{"n1": 1e6},
 			Voters: []string{"n1", "n2", "n3"}, CanLose: 1,
 		}},
@@ -31,7 +32,7 @@ func healthy() *Facts {
 		info := &wire.NodeInfo{
 			Votes: true, MemoryMost: 1e9, Disk: wire.DiskInfo{Least: 4e9, Room: 1e10, JournalMost: 1e9},
 		}
-		f.Status.Nodes = append(f.Status.Nodes, client.NodeStatus{Node: node, State: "ok", Level: 3, Info: info})
+		f.Status.Nodes = append(f.Status.Nodes, admin.NodeStatus{Node: node, State: "ok", Level: 3, Info: info})
 	}
 	return f
 }
@@ -39,7 +40,7 @@ func healthy() *Facts {
 // These facts are made up. The tests of packages broker and cmd/sealmq bring most of the states about.
 func TestDiagnose(t *testing.T) {
 	var f *Facts
-	var n *client.NodeStatus
+	var n *admin.NodeStatus
 	expiring := func(temporary bool, renew, until time.Duration) {
 		n.Info.SetExpiring(temporary, wire.ExpiringCertificate{
 			Principal: "shop", RenewMillis: f.Now.Add(renew).UnixMilli(), UntilMillis: f.Now.Add(until).UnixMilli(),
@@ -52,7 +53,7 @@ func TestDiagnose(t *testing.T) {
 		{"", func() {}},
 		{"node_behind", func() { f.Status.Groups[0].Applied["n2"] = 9e5 }},
 		{"node_seeding", func() { n.State = "seeding" }},
-		{"no_leader", func() { f.Status.Health, f.Status.Groups[0].Leader = client.HealthNoLeader, "" }},
+		{"no_leader", func() { f.Status.Health, f.Status.Groups[0].Leader = admin.HealthNoLeader, "" }},
 		{"upgrade_unfinished", func() { f.Status.Groups[0].Level = 2 }},
 		{"versions_differ not_checked", func() { f.Status.Groups[0].Level, n.Level, n.Info = 2, 2, nil }},
 		{"clock_wrong", func() { f.Status.ClockAhead = -time.Hour }},
@@ -81,8 +82,8 @@ func TestDiagnose(t *testing.T) {
 		{"backup_failing", func() { f.Status.Backups.Schedule.Every, f.Now = time.Hour, f.Now.Add(3*time.Hour) }},
 		{"disk_stalled", func() { n.State = "stalled" }},
 		{"would_not_start", func() { f.Starts["n2"] = "the token has expired" }},
-		{"key_rotation_stuck", func() { f.Keys = []client.NodeKeys{{Node: "n2", OldRoot: true}} }},
-		{"key_rotation_stuck", func() { f.Keys = []client.NodeKeys{{Node: "n2", Obstacle: "why"}} }},
+		{"key_rotation_stuck", func() { f.Keys = []admin.NodeKeys{{Node: "n2", OldRoot: true}} }},
+		{"key_rotation_stuck", func() { f.Keys = []admin.NodeKeys{{Node: "n2", Obstacle: "why"}} }},
 		{"check_failed", func() { f.noteFailure("mailboxes", &client.Error{Code: client.CodeTimeout}) }},
 		{"not_served check_failed", func() {
 			f.Status = nil

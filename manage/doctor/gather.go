@@ -27,11 +27,11 @@ const levelBackups = 3
 // electionWait is how long a group may be without a leader before that is worth telling.
 const electionWait = 2 * time.Second
 
-// Status is like [client.Client.Status], but waits up to two seconds for a leader election to finish.
-func Status(ctx context.Context, c *client.Client) (*client.Status, error) {
+// Status is like [admin.Client.Status], but waits up to two seconds for a leader election to finish.
+func Status(ctx context.Context, c *client.Client) (*admin.Status, error) {
 	began := time.Now()
 	s, err := admin.New(c).Status(ctx)
-	for err == nil && s.Health == client.HealthNoLeader && time.Since(began) < electionWait {
+	for err == nil && s.Health == admin.HealthNoLeader && time.Since(began) < electionWait {
 		time.Sleep(electionWait / 20)
 		again, err := admin.New(c).Status(ctx)
 		if err != nil || ctx.Err() != nil {
@@ -59,7 +59,7 @@ func (f *Facts) AskCluster(ctx context.Context, c *client.Client) {
 	case err != nil:
 		f.Unreachable = err
 		return
-	case f.Status.Health == client.HealthNoQuorum, f.Status.Health == client.HealthNoLeader:
+	case f.Status.Health == admin.HealthNoQuorum, f.Status.Health == admin.HealthNoLeader:
 		f.Unchecked["mailboxes"] = "a group has no leader"
 		return
 	default:

@@ -14,7 +14,7 @@ type Security struct {
 	Read bool
 	Err  error
 
-	Grants     []client.Grant
+	Grants     []admin.Grant
 	Addresses  []admin.AddressRule
 	Principals *admin.Principals
 	Accounts   []admin.Account
@@ -35,12 +35,12 @@ const levelPeople = 4
 
 // readPermissions fills s with the cluster's principals, grants, accounts, quotas, signed names and address rules. It
 // stops at the first error, which it leaves in s.Err. status is nil if the caller may not see it.
-func (s *Security) readPermissions(ctx context.Context, c *client.Client, status *client.Status) {
+func (s *Security) readPermissions(ctx context.Context, c *client.Client, status *admin.Status) {
 	// This comes first, because it fails for a caller that would see only some of the grants.
 	if s.Principals, s.Err = admin.New(c).Principals(ctx, ""); s.Err != nil {
 		return
 	}
-	if s.Grants, s.Err = client.Collect(admin.New(c).Grants(ctx, client.GrantFilter{})); s.Err != nil {
+	if s.Grants, s.Err = client.Collect(admin.New(c).Grants(ctx, admin.GrantFilter{})); s.Err != nil {
 		return
 	}
 	if status == nil || len(status.Groups) == 0 || status.Groups[0].Level >= levelPeople {

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/sys/shell"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -67,7 +68,7 @@ func (d *diagnosis) checkThisHost() {
 // checkMembership reports that the node on this host is not a member of the running cluster, or runs with other
 // settings than its file has.
 func (d *diagnosis) checkMembership(h *Host, unit string) {
-	i := slices.IndexFunc(d.Status.Nodes, func(n client.NodeStatus) bool { return n.Node == h.Node })
+	i := slices.IndexFunc(d.Status.Nodes, func(n admin.NodeStatus) bool { return n.Node == h.Node })
 	switch {
 	case h.Cluster != d.Status.Cluster:
 		d.add(notAMember, h.Node, "the node's cluster.id is %s, but the running cluster's is %s",

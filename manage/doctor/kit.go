@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/wire"
@@ -67,7 +67,7 @@ func authorityIDs(certificates []wire.CertificateInfo, kind pki.Kind) string {
 
 // KitOutdated returns why the kit with the given digest no longer matches a cluster that has backups set up, or "" if
 // it matches. rules are those of [NewestRules]. Values that are missing are not compared.
-func KitOutdated(digest [32]byte, s *client.Status, rules *org.Membership) string {
+func KitOutdated(digest [32]byte, s *admin.Status, rules *org.Membership) string {
 	differs := func(part int, now string) bool {
 		return now != "" && !bytes.Equal(digest[2+part*kitPartBytes:][:kitPartBytes], kitHash(now))
 	}

@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
@@ -23,7 +22,7 @@ func TestKitIsMissingOrOutdated(t *testing.T) {
 	for _, c := range slices.Backward(trusted) {
 		lives = append(lives, pki.Life(c))
 	}
-	var s *client.Status
+	var s *admin.Status
 	var n2 *wire.NodeInfo
 	var rules org.Membership
 	for i, test := range []struct {
@@ -35,7 +34,7 @@ func TestKitIsMissingOrOutdated(t *testing.T) {
 		{"", "", func() { s.Nodes[1].Info = nil }},
 		{"", "", func() { n2.Certificates = append(n2.Certificates, wire.CertificateInfo{Kind: "peer"}) }},
 		{"", "", func() { s.Backups.Kit, s.Groups[0].Level = admin.BackupKit{}, 3 }},
-		{"", "", func() { s.Backups = &client.Backups{} }},
+		{"", "", func() { s.Backups = &admin.Backups{} }},
 		{"no_kit", "", func() { s.Backups.Kit = admin.BackupKit{} }},
 		{"not_checked", "", func() { s.Backups.Kit.Digest[0]++ }},
 		{"kit_outdated", "because the cluster has a different signer", func() { s.Backups.Signer = "0b" }},

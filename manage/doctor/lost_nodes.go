@@ -29,7 +29,7 @@ func (f *Facts) askLayout(ctx context.Context, c *client.Client) {
 // not destroyed.
 func (d *diagnosis) checkLostNodes() {
 	for _, v := range voterSets(d.Status) {
-		v.groups = slices.DeleteFunc(v.groups, func(g client.GroupStatus) bool { return g.LostVoters == 0 })
+		v.groups = slices.DeleteFunc(v.groups, func(g admin.GroupStatus) bool { return g.LostVoters == 0 })
 		if len(v.groups) > 0 {
 			d.add(votersLost, v.formatGroups(), "%d voter(s) are lost; the voters are %s", v.groups[0].LostVoters,
 				joinList(v.voters)).

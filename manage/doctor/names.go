@@ -70,7 +70,7 @@ func ReadNames(ctx context.Context, c *client.Client, key [32]byte) (*Names, err
 	if err != nil {
 		return nil, err
 	}
-	grants, err := client.Collect(admin.New(c).Grants(ctx, client.GrantFilter{}))
+	grants, err := client.Collect(admin.New(c).Grants(ctx, admin.GrantFilter{}))
 	if err != nil {
 		return nil, err
 	}
@@ -194,7 +194,7 @@ func (s *nameSurvey) addPending(names []string) {
 
 // addMailbox counts a mailbox's messages, and records its owner's key and whether a title covers it. The grants suggest
 // the pattern for a missing title.
-func (s *nameSurvey) addMailbox(box *client.Mailbox, grants []client.Grant) {
+func (s *nameSurvey) addMailbox(box *client.Mailbox, grants []admin.Grant) {
 	if stored := box.Ready + box.Leased + box.Parked + box.Behind + box.Dead + box.Retained; stored > 0 {
 		s.Messages, s.Occupied = s.Messages+stored, s.Occupied+1
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/wire"
@@ -77,7 +78,7 @@ func TestNameFindings(t *testing.T) {
 	} {
 		s, f := newNameSurvey([32]byte{}, [][]byte{test.certificate}, test.stored, now), secure()
 		s.addMailbox(&client.Mailbox{Name: "shop.orders", Owner: "shop"},
-			[]client.Grant{{Subject: "shop", Actions: []string{"manage"}, Resource: "shop.*"}})
+			[]admin.Grant{{Subject: "shop", Actions: []string{"manage"}, Resource: "shop.*"}})
 		f.Security.Names = s.buildResult()
 		all := Diagnose(f)
 		if ids(all) != test.want || len(all) > 0 && !strings.Contains(all[0].Evidence+all[0].Next, test.says) {

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/human"
 )
 
@@ -29,12 +29,12 @@ func (d *diagnosis) describeMissingLeaders() string {
 
 // hasAnswered reports whether a node has answered the status request.
 func (d *diagnosis) hasAnswered(node string) bool {
-	return slices.ContainsFunc(d.Status.Nodes, func(n client.NodeStatus) bool { return n.Node == node && n.Err == nil })
+	return slices.ContainsFunc(d.Status.Nodes, func(n admin.NodeStatus) bool { return n.Node == node && n.Err == nil })
 }
 
 // reportSilentNode adds a finding for a node that has not answered. The other nodes' connections show whether it is
 // down, or only this client cannot reach it.
-func (d *diagnosis) reportSilentNode(n client.NodeStatus) {
+func (d *diagnosis) reportSilentNode(n admin.NodeStatus) {
 	var connected []string
 	heard := int64(0)
 	for _, other := range d.nodesWithInfo() {
@@ -144,7 +144,7 @@ func (d *diagnosis) checkVersions() {
 		}
 	}
 	// No node knows the level of a group whose voters are all down.
-	isBehind := func(g client.GroupStatus) bool {
+	isBehind := func(g admin.GroupStatus) bool {
 		return g.Level < oldest && (len(g.Voters) == 0 || slices.ContainsFunc(g.Voters, d.hasAnswered))
 	}
 	if len(versions) > 1 {

@@ -6,19 +6,19 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/wire"
 )
 
 // voterSet is a set of nodes and the groups in which exactly these nodes vote.
 type voterSet struct {
 	voters []string
-	groups []client.GroupStatus
+	groups []admin.GroupStatus
 	only   bool // all groups of the cluster have these voters
 }
 
 // voterSets returns the distinct sets of voters, in the order of their first groups.
-func voterSets(s *client.Status) (all []voterSet) {
+func voterSets(s *admin.Status) (all []voterSet) {
 	for _, g := range s.Groups {
 		i := slices.IndexFunc(all, func(v voterSet) bool { return slices.Equal(v.voters, g.Voters) })
 		if i < 0 {
@@ -68,7 +68,7 @@ func (v voterSet) describeQuorum() string {
 }
 
 // isAtRisk reports whether a group has no voter to spare.
-func isAtRisk(g client.GroupStatus) bool { return g.CanLose == 0 }
+func isAtRisk(g admin.GroupStatus) bool { return g.CanLose == 0 }
 
 // outage lists the voters that do not work, by cause.
 type outage struct{ missing, empty, stalled []string }
@@ -85,21 +85,21 @@ func (d *diagnosis) checkQuorum() {
 			advise("if this persists, keep the disks, and on the nodes that began anew, run: systemctl stop sealmq")
 	}
 	switch {
-	case s.Health == client.HealthNoQuorum:
+	case s.Health == admin.HealthNoQuorum:
 		for _, v := range d.selectSetsWithoutQuorum(sets, out) {
 			d.reportLostQuorum(v, outage{
 				v.filterVoters(out.missing), v.filterVoters(out.empty), v.filterVoters(out.stalled),
 			})
 		}
-	case s.Health == client.HealthNoLeader:
+	case s.Health == admin.HealthNoLeader:
 		d.add(noLeader, "", "%s", d.describeMissingLeaders()).
 			advise("an election takes a few seconds; wait, then check again: sealmq status")
-	case s.Health == client.HealthClosed:
+	case s.Health == admin.HealthClosed:
 		d.add(clusterClosed, "", "the cluster was restored at %s", formatTime(s.Backups.Restored.UnixMilli())).
 			advise("sealmq backup open")
 	case s.CanLose == 0:
 		for _, v := range sets {
-			v.groups = slices.DeleteFunc(v.groups, func(g client.GroupStatus) bool { return !isAtRisk(g) })
+			v.groups = slices.DeleteFunc(v.groups, func(g admin.GroupStatus) bool { return !isAtRisk(g) })
 			if len(v.voters) > 2 && len(v.groups) > 0 {
 				which := "any node"
 				if !v.only {
@@ -158,7 +158,7 @@ func (d *diagnosis) checkNodeStates() (out outage) {
 // risk.
 func (d *diagnosis) selectSetsWithoutQuorum(sets []voterSet, out outage) []voterSet {
 	failed := slices.Concat(out.missing, out.empty, out.stalled)
-	leaderless := func(g client.GroupStatus) bool { return isAtRisk(g) && !d.hasAnswered(g.Leader) }
+	leaderless := func(g admin.GroupStatus) bool { return isAtRisk(g) && !d.hasAnswered(g.Leader) }
 	for _, affected := range []func(voterSet) bool{
 		// A node that waits for its vote in one group counts as failed, although it works in its other groups.
 		func(v voterSet) bool { return !v.survivesLossOf(failed) && slices.ContainsFunc(v.groups, leaderless) },
@@ -239,7 +239,7 @@ func (d *diagnosis) checkZones() {
 func (d *diagnosis) reportCrowdedZone(zone string) {
 	var v voterSet
 	for _, group := range d.Status.Crowded(zone) {
-		v.groups = append(v.groups, client.GroupStatus{Group: group})
+		v.groups = append(v.groups, admin.GroupStatus{Group: group})
 	}
 	if len(v.groups) > 0 {
 		d.add(zoneHoldsQuorum, zone, "the zone contains at least half of the voters of %s", v.formatGroups()).

@@ -7,22 +7,22 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/wire"
 )
 
 // placed is a healthy cluster that a test case changes.
-type placed struct{ *client.Status }
+type placed struct{ *admin.Status }
 
 // place returns a cluster of the nodes n1, n2, and so on. Each string has the digits of the voters of one group.
 func place(nodes int, groups ...string) placed {
-	s := &client.Status{Health: client.HealthOK, CanLose: nodes}
+	s := &admin.Status{Health: admin.HealthOK, CanLose: nodes}
 	for i := range nodes {
 		s.Nodes = append(s.Nodes,
-			client.NodeStatus{Node: fmt.Sprint("n", i+1), State: "ok", Info: &wire.NodeInfo{Votes: true}})
+			admin.NodeStatus{Node: fmt.Sprint("n", i+1), State: "ok", Info: &wire.NodeInfo{Votes: true}})
 	}
 	for id, digits := range groups {
-		g := client.GroupStatus{Group: uint16(id), Commit: 1e6, CanLose: (len(digits) - 1) / 2}
+		g := admin.GroupStatus{Group: uint16(id), Commit: 1e6, CanLose: (len(digits) - 1) / 2}
 		g.Applied = map[string]uint64{}
 		for _, digit := range digits {
 			g.Voters = append(g.Voters, "n"+string(digit))
@@ -42,12 +42,12 @@ func (p placed) fail(state string, numbers ...int) placed {
 		if n.State = state; state != "stalled" {
 			n.Info, n.Err = nil, errors.New("no answer")
 		}
-		if p.Health == client.HealthOK {
-			p.Health = client.HealthDegraded
+		if p.Health == admin.HealthOK {
+			p.Health = admin.HealthDegraded
 		}
 		for i := range p.Groups {
 			if g := &p.Groups[i]; slices.Contains(g.Voters, n.Node) && g.CanLose == 0 {
-				p.Health = client.HealthNoQuorum
+				p.Health = admin.HealthNoQuorum
 			} else if slices.Contains(g.Voters, n.Node) {
 				g.CanLose--
 				p.CanLose = min(p.CanLose, g.CanLose)
@@ -67,7 +67,7 @@ func (p placed) waits(number int) placed {
 
 // split leaves a group without a leader although its nodes run.
 func (p placed) split(group int) placed {
-	p.Health, p.CanLose, p.Groups[group].CanLose, p.Groups[group].Leader = client.HealthNoQuorum, 0, 0, ""
+	p.Health, p.CanLose, p.Groups[group].CanLose, p.Groups[group].Leader = admin.HealthNoQuorum, 0, 0, ""
 	return p
 }
 

@@ -3,11 +3,11 @@ package doctor
 import (
 	"slices"
 
-	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/human"
 )
 
-// unfinishedBackups is the one name in [client.Backups.ToDo] that is not that of a setting.
+// unfinishedBackups is the one name in [admin.Backups.ToDo] that is not that of a setting.
 const unfinishedBackups = "backups"
 
 // checkUnfinishedRestore reports what has yet to be set up again after a restore.
@@ -18,7 +18,7 @@ func (d *diagnosis) checkUnfinishedRestore() {
 }
 
 // Unfinished returns a finding for each item that a restore could not carry over and that has not been set up again.
-func Unfinished(b *client.Backups, nodes []client.NodeStatus) []Finding {
+func Unfinished(b *admin.Backups, nodes []admin.NodeStatus) []Finding {
 	var all findings
 	for _, name := range b.ToDo {
 		why, next := SetUpAgain(name)
@@ -45,7 +45,7 @@ func Unfinished(b *client.Backups, nodes []client.NodeStatus) []Finding {
 }
 
 // adviseOnSetUp returns the command that gives a cluster its backup destination.
-func adviseOnSetUp(b *client.Backups) string {
+func adviseOnSetUp(b *admin.Backups) string {
 	switch {
 	case !slices.Contains(b.ToDo, unfinishedBackups):
 		return "sealmq backup init"

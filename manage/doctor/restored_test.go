@@ -5,12 +5,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 )
 
 func TestRestoreIsUnfinishedUntilItIsDone(t *testing.T) {
 	f := healthy()
-	b := &client.Backups{ToDo: []string{"backups", "operator.listen"}}
+	b := &admin.Backups{ToDo: []string{"backups", "operator.listen"}}
 	f.Status.Backups = b
 	has := func(node int) func() {
 		return func() { f.Status.Nodes[node].Info.SetOmitted([]string{"zone", "operator.listen"}) }
@@ -43,7 +43,7 @@ func TestRestoreIsUnfinishedUntilItIsDone(t *testing.T) {
 
 // "backup init" alone would leave the kit, the renewals and the jobs undone, and does not recognize a rehearsal.
 func TestRestoredClusterGetsOneAdviceOnItsBackups(t *testing.T) {
-	for want, b := range map[string]client.Backups{
+	for want, b := range map[string]admin.Backups{
 		FinishRestore:                     {ToDo: []string{"backups"}, Recipients: []string{"a", "b"}},
 		InitWithRecipients("DESTINATION"): {ToDo: []string{"backups"}},
 		"sealmq backup init":              {Recipients: []string{"a", "b"}}, // The warning was dismissed.

@@ -3,7 +3,7 @@ package doctor
 import (
 	"time"
 
-	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 )
 
 // formerBackupsKept is how long an operator has to notice that a restore has taken the wrong backup, or lacks a
@@ -34,7 +34,7 @@ func (d *diagnosis) checkOldSecrets() {
 }
 
 // adviseOnFormerBackups advises deleting the backups from before a restore only when others have replaced them.
-func adviseOnFormerBackups(b *client.Backups, now time.Time) string {
+func adviseOnFormerBackups(b *admin.Backups, now time.Time) string {
 	switch until := b.Restored.Add(formerBackupsKept); {
 	case now.Before(until):
 		return "keep its backups until " + formatTime(until.UnixMilli()) +

@@ -5,29 +5,29 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 )
 
 func TestFormerBackupsStayUntilTheyAreReplaced(t *testing.T) {
 	const day = 24 * time.Hour
 	for name, test := range map[string]struct {
 		since   time.Duration
-		change  func(*client.Backups)
+		change  func(*admin.Backups)
 		deletes bool
 	}{
-		"just restored":   {time.Hour, func(*client.Backups) {}, false},
-		"the sixth day":   {6*day - time.Minute, func(*client.Backups) {}, false},
-		"after six days":  {6 * day, func(*client.Backups) {}, true},
-		"never verified":  {9 * day, func(b *client.Backups) { b.Verified = client.Backup{} }, false},
-		"verified before": {9 * day, func(b *client.Backups) { b.Verified.Time = b.OldestSecrets }, false},
-		"damaged":         {9 * day, func(b *client.Backups) { b.Damage.Objects = 1 }, false},
-		"damaged since":   {9 * day, func(b *client.Backups) { b.Damage.Backup = 2 }, false},
+		"just restored":   {time.Hour, func(*admin.Backups) {}, false},
+		"the sixth day":   {6*day - time.Minute, func(*admin.Backups) {}, false},
+		"after six days":  {6 * day, func(*admin.Backups) {}, true},
+		"never verified":  {9 * day, func(b *admin.Backups) { b.Verified = admin.Backup{} }, false},
+		"verified before": {9 * day, func(b *admin.Backups) { b.Verified.Time = b.OldestSecrets }, false},
+		"damaged":         {9 * day, func(b *admin.Backups) { b.Damage.Objects = 1 }, false},
+		"damaged since":   {9 * day, func(b *admin.Backups) { b.Damage.Backup = 2 }, false},
 	} {
 		f := healthy()
 		b := f.Status.Backups
 		b.Restored = f.Now.Add(-test.since)
 		b.OldestSecrets = b.Restored.Add(-6 * day)
-		b.Verified = client.Backup{Number: 2, Time: f.Now}
+		b.Verified = admin.Backup{Number: 2, Time: f.Now}
 		test.change(b)
 		found := Diagnose(f)
 		if ids(found) != "old_secrets" || strings.Contains(found[0].Next, "backup prune") != test.deletes {

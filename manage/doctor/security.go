@@ -6,7 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/wire"
@@ -109,7 +108,7 @@ func (d *diagnosis) checkSecurity() {
 }
 
 // checkNodePosture adds the risks that a node reports, and returns the names of the checks that it has not made.
-func (d *diagnosis) checkNodePosture(n client.NodeStatus) (unchecked []string) {
+func (d *diagnosis) checkNodePosture(n admin.NodeStatus) (unchecked []string) {
 	var p wire.Posture
 	if n.Info != nil {
 		p = n.Info.Posture()
@@ -136,7 +135,7 @@ func (d *diagnosis) checkNodePosture(n client.NodeStatus) (unchecked []string) {
 
 // checkDataKeys finds old data keys of a node. It returns the name of this check if the node has not reported its keys.
 func (d *diagnosis) checkDataKeys(node string) (unchecked []string) {
-	i := slices.IndexFunc(d.Keys, func(k client.NodeKeys) bool { return k.Node == node && k.Err == nil })
+	i := slices.IndexFunc(d.Keys, func(k admin.NodeKeys) bool { return k.Node == node && k.Err == nil })
 	if i < 0 {
 		return []string{"data keys"}
 	}

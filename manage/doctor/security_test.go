@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/wire"
@@ -22,7 +21,7 @@ func secure() *Facts {
 	f.Status.Backups.Verified.Time = f.Now
 	for _, n := range f.Status.Nodes {
 		n.Info.SetPosture(wire.Posture{Checked: allRisks, BuiltMillis: f.Now.UnixMilli()})
-		f.Keys = append(f.Keys, client.NodeKeys{Node: n.Node, Rotated: f.Now})
+		f.Keys = append(f.Keys, admin.NodeKeys{Node: n.Node, Rotated: f.Now})
 	}
 	certified := &admin.Principal{Certificates: make([]admin.PrincipalCertificate, 1)}
 	f.Security = &Security{
@@ -51,7 +50,7 @@ func TestSecurityFindings(t *testing.T) {
 	found := func(r wire.Risks) func() { return func() { reports(func(p *wire.Posture) { p.Found = r }) } }
 	grant := func(subject, actions, resource string) func() {
 		return func() {
-			f.Security.Grants = []client.Grant{{Subject: subject, Actions: strings.Fields(actions), Resource: resource}}
+			f.Security.Grants = []admin.Grant{{Subject: subject, Actions: strings.Fields(actions), Resource: resource}}
 		}
 	}
 	old := healthy().Now.Add(-unusedAfter - time.Hour)

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/advice"
 	"github.com/sealmq/sealmq/internal/sys/shell"
 	"github.com/sealmq/sealmq/wire"
@@ -184,12 +185,12 @@ func OperatorsOnly(err error) error {
 
 // CannotStore maps each health state in which a cluster rejects messages to its error.
 var CannotStore = map[string]*Error{
-	client.HealthNoQuorum: newUnhealthyError("no_quorum",
+	admin.HealthNoQuorum: newUnhealthyError("no_quorum",
 		"a majority of a group's nodes is not available: the group cannot store messages until it has a quorum"),
-	client.HealthNoLeader: newUnhealthyError("no_leader", "a group has no reachable leader and cannot store messages"),
-	client.HealthFull:     newUnhealthyError("full", "a node's disk is nearly full: the cluster rejects new messages"),
-	client.HealthClosed:   newUnhealthyError("closed", "the cluster was restored and is still closed to services"),
-	client.HealthTimeAhead: newUnhealthyError("time_ahead",
+	admin.HealthNoLeader: newUnhealthyError("no_leader", "a group has no reachable leader and cannot store messages"),
+	admin.HealthFull:     newUnhealthyError("full", "a node's disk is nearly full: the cluster rejects new messages"),
+	admin.HealthClosed:   newUnhealthyError("closed", "the cluster was restored and is still closed to services"),
+	admin.HealthTimeAhead: newUnhealthyError("time_ahead",
 		"the cluster's time is more than a day ahead of the clocks of its nodes: clients refuse to send"),
 }
 

@@ -27,7 +27,7 @@ type RollingRestart struct {
 
 	client *client.Client
 	all    []string
-	starts map[string]client.NodeStart // as last seen
+	starts map[string]admin.NodeStart // as last seen
 	doc    api.Restart
 }
 
@@ -86,7 +86,7 @@ func (r *RollingRestart) rehearseRestarts(ctx context.Context, chosen []string) 
 // Run restarts the named nodes, or all nodes if none is named. It stops at the first failure. The result is nil if that
 // failure came before any node was restarted.
 func (r *RollingRestart) Run(ctx context.Context, c *client.Client, named []string) (*api.Restart, error) {
-	r.client, r.starts, r.doc.Kind = c, map[string]client.NodeStart{}, "Restart"
+	r.client, r.starts, r.doc.Kind = c, map[string]admin.NodeStart{}, "Restart"
 	chosen, err := r.chooseNodes(ctx, named)
 	if err != nil {
 		return nil, err
@@ -162,7 +162,7 @@ func (r *RollingRestart) checkAllNodes(ctx context.Context) error {
 // awaitFullCopy waits until a node has a full copy of its groups, for at most limit. It returns the node's present
 // start, whose ID must differ from over.
 func (r *RollingRestart) awaitFullCopy(ctx context.Context, node string, limit time.Duration, over [16]byte,
-) (client.NodeStart, error) {
+) (admin.NodeStart, error) {
 	for until := time.Now().Add(limit); ; time.Sleep(checkEvery) {
 		request, cancel := r.RequestContext(ctx)
 		start, err := admin.New(r.client).CheckNode(request, node)

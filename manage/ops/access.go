@@ -35,14 +35,14 @@ func (a Access) sayLate(late []string, consequence string) {
 }
 
 // AddGrant makes sure that a grant exists.
-func (a Access) AddGrant(ctx context.Context, spec client.GrantSpec) (client.Grant, error) {
+func (a Access) AddGrant(ctx context.Context, spec admin.GrantSpec) (admin.Grant, error) {
 	g, late, err := admin.New(a.Client).EnsureGrant(ctx, spec)
 	a.sayLate(late, "may not have applied the grant yet")
 	return g, err
 }
 
 // RemoveGrant revokes a grant.
-func (a Access) RemoveGrant(ctx context.Context, id client.GrantID) error {
+func (a Access) RemoveGrant(ctx context.Context, id admin.GrantID) error {
 	late, err := admin.New(a.Client).RemoveGrant(ctx, id)
 	a.sayLate(late, "will not serve clients until the removal is applied there")
 	return fail.HintOn(client.CodeNotFound, err, "sealmq grant ls lists the grants with their ids")

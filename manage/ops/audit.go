@@ -47,7 +47,7 @@ func (r *AuditReader) fetchHead(ctx context.Context) error {
 }
 
 // forEachEvent calls fn with each event that follows the number after, up to r.head. It does not verify the hash chain.
-func (r *AuditReader) forEachEvent(ctx context.Context, after uint64, fn func(*client.AuditEvent) error) error {
+func (r *AuditReader) forEachEvent(ctx context.Context, after uint64, fn func(*admin.AuditEvent) error) error {
 	for after < r.head.number {
 		page, err := r.fetchPage(ctx, after, time.Time{})
 		if err != nil || len(page.Events) == 0 {
@@ -69,9 +69,9 @@ func (r *AuditReader) forEachEvent(ctx context.Context, after uint64, fn func(*c
 // verifyChain adds the events that follow the number after to chain, and checks that it ends at r.head. It calls fn
 // with each event that continues the chain.
 func (r *AuditReader) verifyChain(ctx context.Context, chain *AuditChain, after uint64,
-	fn func(*client.AuditEvent) error,
+	fn func(*admin.AuditEvent) error,
 ) error {
-	err := r.forEachEvent(ctx, after, func(e *client.AuditEvent) error {
+	err := r.forEachEvent(ctx, after, func(e *admin.AuditEvent) error {
 		if err := chain.appendEvent(e); err != nil {
 			return err
 		}
@@ -87,7 +87,7 @@ func (r *AuditReader) verifyChain(ctx context.Context, chain *AuditChain, after 
 // It fails if the events do not continue from the saved head.
 func (r *AuditReader) Export(ctx context.Context, chain *AuditChain, write func([]byte) error) error {
 	var lines bytes.Buffer
-	err := r.verifyChain(ctx, chain, chain.Saved.number, func(e *client.AuditEvent) error {
+	err := r.verifyChain(ctx, chain, chain.Saved.number, func(e *admin.AuditEvent) error {
 		lines.Write(api.Marshal(api.AuditEventOf(api.AuditEventKind, e)))
 		if lines.Len() < auditChunk {
 			return nil
@@ -108,11 +108,11 @@ func (r *AuditReader) Export(ctx context.Context, chain *AuditChain, write func(
 
 // Verify checks the whole log, and that it contains the chain's saved head.
 func (r *AuditReader) Verify(ctx context.Context, chain *AuditChain) error {
-	return r.verifyChain(ctx, chain, 0, func(*client.AuditEvent) error { return nil })
+	return r.verifyChain(ctx, chain, 0, func(*admin.AuditEvent) error { return nil })
 }
 
 // Walk is like [AuditReader.Verify], and calls fn with each event that continues the chain.
-func (r *AuditReader) Walk(ctx context.Context, chain *AuditChain, fn func(*client.AuditEvent) error) error {
+func (r *AuditReader) Walk(ctx context.Context, chain *AuditChain, fn func(*admin.AuditEvent) error) error {
 	return r.verifyChain(ctx, chain, 0, fn)
 }
 
@@ -156,9 +156,9 @@ func ListEvents(ctx context.Context, readers []*AuditReader, q *AuditQuery, sinc
 	}
 	d := api.AuditList{Kind: "AuditList", Items: []api.AuditEvent{}, Head: heads.String(), More: len(found) > q.Limit}
 	found = found[max(len(found)-q.Limit, 0):]
-	names := map[[16]byte]string{client.AuditName(q.Mailbox): q.Mailbox}
+	names := map[[16]byte]string{admin.AuditName(q.Mailbox): q.Mailbox}
 	if q.Mailbox == "" {
-		events := make([]client.AuditEvent, len(found))
+		events := make([]admin.AuditEvent, len(found))
 		for i := range found {
 			events[i] = found[i].AuditEvent
 		}
@@ -174,7 +174,7 @@ func ListEvents(ctx context.Context, readers []*AuditReader, q *AuditQuery, sinc
 
 // findNewestEvents reads backwards until it has more than q.Limit matching events. It returns them oldest first.
 func (r *AuditReader) findNewestEvents(ctx context.Context, q *AuditQuery, since time.Time,
-) (found []client.AuditEvent, _ error) {
+) (found []admin.AuditEvent, _ error) {
 	step := uint64(wire.PageItems)
 	if q.By == "" && q.Mailbox == "" && len(q.Acts) == 0 {
 		step = min(step, uint64(q.Limit)+1)
@@ -186,7 +186,7 @@ func (r *AuditReader) findNewestEvents(ctx context.Context, q *AuditQuery, since
 			return nil, err
 		}
 		hasOldest := len(page.Events) == 0 || page.Events[0].Number > after+1
-		found = append(slices.DeleteFunc(page.Events, func(e client.AuditEvent) bool {
+		found = append(slices.DeleteFunc(page.Events, func(e admin.AuditEvent) bool {
 			return e.Number > last || !q.matches(&e)
 		}), found...)
 		last = after
@@ -199,7 +199,7 @@ func (r *AuditReader) findNewestEvents(ctx context.Context, q *AuditQuery, since
 
 // resolveNames maps the mailbox hashes in events to names, as far as the present grants and mailboxes have those names.
 // It tells the user if it gives up.
-func (r *AuditReader) resolveNames(ctx context.Context, events []client.AuditEvent) map[[16]byte]string {
+func (r *AuditReader) resolveNames(ctx context.Context, events []admin.AuditEvent) map[[16]byte]string {
 	wanted, names := map[[16]byte]bool{}, map[[16]byte]string{}
 	for _, e := range events {
 		wanted[e.Mailbox] = true
@@ -209,13 +209,13 @@ func (r *AuditReader) resolveNames(ctx context.Context, events []client.AuditEve
 		return nil
 	}
 	try := func(name string) {
-		if hash := client.AuditName(name); wanted[hash] {
+		if hash := admin.AuditName(name); wanted[hash] {
 			names[hash] = name
 		}
 	}
 	ctx, cancel := r.RequestContext(ctx)
 	defer cancel()
-	grants, err := client.Collect(admin.New(r.client).Grants(ctx, client.GrantFilter{}))
+	grants, err := client.Collect(admin.New(r.client).Grants(ctx, admin.GrantFilter{}))
 	for _, g := range grants {
 		try(g.Resource)
 	}
@@ -314,7 +314,7 @@ func (q *AuditQuery) matchesPrincipal(by string) bool {
 }
 
 // matches reports whether an event passes the query's filters for the actor, the acts and the mailbox.
-func (q *AuditQuery) matches(e *client.AuditEvent) bool {
+func (q *AuditQuery) matches(e *admin.AuditEvent) bool {
 	if q.By != "" && !q.matchesPrincipal(e.By) {
 		return false
 	}
@@ -324,7 +324,7 @@ func (q *AuditQuery) matches(e *client.AuditEvent) bool {
 		return false
 	}
 	_, pattern, _ := strings.Cut(e.Detail, " on=")
-	return q.Mailbox == "" || e.Mailbox == client.AuditName(q.Mailbox) || q.AlsoMailboxes[e.Mailbox] ||
+	return q.Mailbox == "" || e.Mailbox == admin.AuditName(q.Mailbox) || q.AlsoMailboxes[e.Mailbox] ||
 		wire.Matches(pattern, q.Mailbox)
 }
 

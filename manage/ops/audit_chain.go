@@ -11,7 +11,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
 )
@@ -153,7 +153,7 @@ func (c *AuditChain) checkPosition(h AuditHead) error {
 }
 
 // appendEvent advances the chain by an event, which must directly follow the last one.
-func (c *AuditChain) appendEvent(e *client.AuditEvent) error {
+func (c *AuditChain) appendEvent(e *admin.AuditEvent) error {
 	if err := c.checkPosition(AuditHead{e.Number - 1, e.Previous}); err != nil {
 		return err
 	}

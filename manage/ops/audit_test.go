@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/text/encoding/unicode"
 
-	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/audit"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
@@ -22,7 +22,7 @@ func auditExport(head AuditHead, by ...string) (lines []string, _ AuditHead) {
 			Principal: who, Kind: audit.GrantAdd, Mailbox: [16]byte{0xab}, Detail: "on=> ?",
 		}}
 		head = AuditHead{e.Number, audit.Hash(e.Append(nil))}
-		lines = append(lines, string(api.Marshal(api.AuditEventOf(api.AuditEventKind, &client.AuditEvent{
+		lines = append(lines, string(api.Marshal(api.AuditEventOf(api.AuditEventKind, &admin.AuditEvent{
 			Number: e.Number, Time: time.UnixMilli(1), By: who, Act: e.Kind, Mailbox: e.Mailbox, Detail: e.Detail,
 			Previous: e.Previous, Hash: head.hash,
 		}))))

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
 
-	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/audit"
 	"github.com/sealmq/sealmq/internal/sys/sink"
 	"github.com/sealmq/sealmq/manage/api"
@@ -164,7 +164,7 @@ func (c *exportedChain) hasRecentEvent(h AuditHead) bool {
 
 // addEvent adds an event. An export that has resumed after a crash repeats its last block, finished or not.
 // After a rotation, it can repeat several blocks.
-func (c *exportedChain) addEvent(e *client.AuditEvent) error {
+func (c *exportedChain) addEvent(e *admin.AuditEvent) error {
 	if e.Number <= c.previous {
 		c.inBlock = 0
 	}
@@ -203,12 +203,12 @@ func (c *exportedChain) endBlock(end *api.AuditHead, head AuditHead) error {
 
 // parseAuditEvent reads a line, and refuses it unless it says exactly what was hashed: a second "by", which another
 // program might prefer, is a change.
-func parseAuditEvent(line []byte) (e client.AuditEvent, ok bool) {
+func parseAuditEvent(line []byte) (e admin.AuditEvent, ok bool) {
 	var d api.AuditEvent
 	if json.Unmarshal(line, &d) != nil || d.Number == 0 {
 		return e, false
 	}
-	e = client.AuditEvent{Number: d.Number, By: d.By, Act: d.Act, Subject: d.Subject, Count: d.Count, Detail: d.Detail}
+	e = admin.AuditEvent{Number: d.Number, By: d.By, Act: d.Act, Subject: d.Subject, Count: d.Count, Detail: d.Detail}
 	e.Time, _ = time.Parse(time.RFC3339, d.Time) // what does not parse is written differently below
 	fillFromHex(e.Mailbox[:], d.MailboxHash)
 	fillFromHex(e.Previous[:], d.Previous)

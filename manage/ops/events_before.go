@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -15,7 +15,7 @@ const searchPages = 8
 
 // GroupEvent is an event with the group whose chain has it.
 type GroupEvent struct {
-	client.AuditEvent
+	admin.AuditEvent
 	Group uint16
 }
 
@@ -29,7 +29,7 @@ func EventsBefore(ctx context.Context, readers []*AuditReader, q *AuditQuery, pe
 	if len(from) > 0 && len(from) != len(readers) {
 		return nil, nil, fail.Usage("the position belongs to another list: go to the first page")
 	}
-	found := make([][]client.AuditEvent, len(readers))
+	found := make([][]admin.AuditEvent, len(readers))
 	next = make([]uint64, len(readers))
 	copy(next, from)
 	for i, r := range readers {
@@ -68,7 +68,7 @@ func EventsBefore(ctx context.Context, readers []*AuditReader, q *AuditQuery, pe
 // is 0, it begins at the head. It ignores q.Since. It searches only a few thousand events, so it can return fewer
 // although more match. next continues the search, and is 0 at the beginning of the log.
 func (r *AuditReader) findEventsBefore(ctx context.Context, q *AuditQuery, period Period, before uint64,
-) (found []client.AuditEvent, next uint64, _ error) {
+) (found []admin.AuditEvent, next uint64, _ error) {
 	last, step := r.head.number, uint64(wire.PageItems)
 	if before > 0 {
 		last = min(last, before-1)

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/sqsgroup"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/doctor"
@@ -79,7 +80,7 @@ func findClusterObstacles(ctx context.Context, c *client.Client, mailbox string)
 		return nil, err
 	}
 	obstacles := doctor.Obstacles(s)
-	if s.Health != client.HealthNoQuorum || survivesOutage(ctx, c, s, mailbox) {
+	if s.Health != admin.HealthNoQuorum || survivesOutage(ctx, c, s, mailbox) {
 		return obstacles, nil
 	}
 	var hint string
@@ -92,8 +93,8 @@ func findClusterObstacles(ctx context.Context, c *client.Client, mailbox string)
 }
 
 // survivesOutage reports whether the group of a mailbox answers, although some group has no quorum.
-func survivesOutage(ctx context.Context, c *client.Client, s *client.Status, mailbox string) bool {
-	hasOtherVoters := func(g client.GroupStatus) bool { return !slices.Equal(g.Voters, s.Groups[0].Voters) }
+func survivesOutage(ctx context.Context, c *client.Client, s *admin.Status, mailbox string) bool {
+	hasOtherVoters := func(g admin.GroupStatus) bool { return !slices.Equal(g.Voters, s.Groups[0].Voters) }
 	if !slices.ContainsFunc(s.Groups, hasOtherVoters) {
 		return false
 	}

@@ -49,7 +49,7 @@ func addMailboxGrants(ctx context.Context, c *client.Client, name string, found 
 		return found, nil
 	}
 	hasName := func(pattern string) bool { return strings.Contains("."+pattern+".", "."+name+".") }
-	for g, err := range admin.New(c).Grants(ctx, client.GrantFilter{}) {
+	for g, err := range admin.New(c).Grants(ctx, admin.GrantFilter{}) {
 		if err != nil {
 			return nil, err
 		}

@@ -21,8 +21,8 @@ func ExplainEmptyTopic(ctx context.Context, c *client.Client, topic string, err 
 		return fail.Advise(err, "operators cannot publish, so "+advice.AsService)
 	}
 	// If the grants cannot be read, the hint stays as it is.
-	grants, _ := client.Collect(admin.New(c).Grants(ctx, client.GrantFilter{Subject: c.Principal()}))
-	granted := slices.ContainsFunc(grants, func(g client.Grant) bool {
+	grants, _ := client.Collect(admin.New(c).Grants(ctx, admin.GrantFilter{Subject: c.Principal()}))
+	granted := slices.ContainsFunc(grants, func(g admin.Grant) bool {
 		return slices.Contains(g.Actions, wire.ActionSend.String()) && wire.Covers(g.Resource, c.Principal(), topic)
 	})
 	return fail.Advise(err, "%s", advice.ForEmptyTopic(c.Principal(), topic, granted))

@@ -136,7 +136,7 @@ func grantAll(ctx context.Context, contextFile, caDir string, services []Service
 	}
 	for _, s := range services {
 		for _, r := range s.Grants {
-			spec := client.GrantSpec{Subject: s.Name, Actions: r.Actions, Resource: r.Resource}
+			spec := admin.GrantSpec{Subject: s.Name, Actions: r.Actions, Resource: r.Resource}
 			if _, _, err := admin.New(c).EnsureGrant(ctx, spec); err != nil {
 				return fmt.Errorf("granting %s to %s: %w", r.Actions, s.Name, err)
 			}

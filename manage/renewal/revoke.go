@@ -41,7 +41,7 @@ func RevokeReplaced(ctx context.Context, c *client.Client, caDir, principal stri
 	if errors.Is(err, client.CodePermissionDenied) {
 		return keys, nil
 	}
-	i := slices.IndexFunc(blocks, func(b client.Block) bool { return b.Principal == principal })
+	i := slices.IndexFunc(blocks, func(b admin.Block) bool { return b.Principal == principal })
 	if i < 0 {
 		return keys, err
 	}

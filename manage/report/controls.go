@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/manage/api"
 )
 
@@ -243,7 +243,7 @@ func (r *Report) findRedundancyFault() string {
 	if len(r.Nodes) < 3 {
 		return "the cluster has fewer than three nodes"
 	}
-	if r.Health != string(client.HealthOK) {
+	if r.Health != string(admin.HealthOK) {
 		return "the health of the cluster is " + r.Health
 	}
 	return ""

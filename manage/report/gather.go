@@ -64,7 +64,7 @@ func Gather(ctx context.Context, e ops.Env, c *client.Client, files Files) (*Rep
 		r.Previous.HasHead = previous.Audit != nil && previous.Audit.Events > 0
 		r.Previous.PageChanged, _ = previous.hasChangedPage() // The page may have been archived.
 	}
-	if health := f.Status.Health; health == client.HealthNoQuorum || health == client.HealthNoLeader {
+	if health := f.Status.Health; health == admin.HealthNoQuorum || health == admin.HealthNoLeader {
 		for _, part := range []string{partPermissions, partMailboxes, partAudit, partAccess} {
 			r.Unchecked[part] = "a group has no leader"
 		}
@@ -122,9 +122,9 @@ func newReportFromFacts(f *doctor.Facts) *Report {
 }
 
 // nodeOf describes a node with its version, its keys and the first expiry of its certificates.
-func nodeOf(n client.NodeStatus, keys []client.NodeKeys) Node {
+func nodeOf(n admin.NodeStatus, keys []admin.NodeKeys) Node {
 	d := Node{Name: n.Node, State: n.State, Version: human.Version(n.Version), Zone: n.Zone}
-	if i := slices.IndexFunc(keys, func(k client.NodeKeys) bool { return k.Node == n.Node }); i >= 0 {
+	if i := slices.IndexFunc(keys, func(k admin.NodeKeys) bool { return k.Node == n.Node }); i >= 0 {
 		d.RootKey, d.DataKeysMadeAt = keys[i].Root, Time(keys[i].Rotated)
 	}
 	if n.Info != nil && len(n.Info.Certificates) > 0 {
@@ -137,7 +137,7 @@ func nodeOf(n client.NodeStatus, keys []client.NodeKeys) Node {
 }
 
 // addPermissions copies the principals, grants, blocks and address rules into the report. It leaves out the nodes.
-func (r *Report) addPermissions(s *doctor.Security, blocks []client.Block) {
+func (r *Report) addPermissions(s *doctor.Security, blocks []admin.Block) {
 	for _, name := range slices.Sorted(maps.Keys(s.Principals.ByName)) {
 		p, issued := s.Principals.ByName[name], time.Time{}
 		for _, c := range p.Certificates {
@@ -238,7 +238,7 @@ func (r *Report) readRetention(ctx context.Context, c *client.Client, recording 
 				periods.Keep = int64(d.Seconds())
 			}
 		}
-		if code := mailboxCode(client.AuditName(m.Name)); slices.Contains(m.Settings, client.AuditSetting(true)) {
+		if code := mailboxCode(admin.AuditName(m.Name)); slices.Contains(m.Settings, client.AuditSetting(true)) {
 			recorded = append(recorded, code)
 		} else {
 			recording.noteUnrecorded(code)
@@ -269,7 +269,7 @@ func (r *Report) readAudit(ctx context.Context, e ops.Env, c *client.Client, pre
 		return err
 	}
 	a, chain := &Audit{Erasures: []Event{}}, &ops.AuditChain{}
-	err = log.Walk(ctx, chain, func(e *client.AuditEvent) error {
+	err = log.Walk(ctx, chain, func(e *admin.AuditEvent) error {
 		a.addEvent(e)
 		if previous != nil && r.Previous.noteEvent(e, previous) {
 			recording.noteEvent(e)
@@ -286,7 +286,7 @@ func (r *Report) readAudit(ctx context.Context, e ops.Env, c *client.Client, pre
 }
 
 // addEvent counts an audit event, and keeps it if it is a restore drill or one of the latest erasures.
-func (a *Audit) addEvent(e *client.AuditEvent) {
+func (a *Audit) addEvent(e *admin.AuditEvent) {
 	a.Events++
 	if a.Events == 1 {
 		a.FirstAt = Time(e.Time)
@@ -305,7 +305,7 @@ func (a *Audit) addEvent(e *client.AuditEvent) {
 
 // noteEvent notes whether an audit event records the previous report or is its head, and counts the event if it is
 // newer than that report. It reports whether it is newer.
-func (p *Previous) noteEvent(e *client.AuditEvent, saved *Saved) (isNew bool) {
+func (p *Previous) noteEvent(e *admin.AuditEvent, saved *Saved) (isNew bool) {
 	if saved.isRecordedBy(e) {
 		p.Recorded = true
 	}

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/audit"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/ops"
@@ -47,7 +47,7 @@ func (r *recording) noteUnrecorded(code string) {
 }
 
 // noteEvent notes if an event from after the previous report turns the access records of a mailbox on or off.
-func (r *recording) noteEvent(e *client.AuditEvent) {
+func (r *recording) noteEvent(e *admin.AuditEvent) {
 	if e.Act != audit.MailboxSet {
 		return
 	}

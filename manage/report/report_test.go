@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/audit"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/doctor"
@@ -21,7 +21,7 @@ func sound(text string) *Report {
 	event := Event{1, Time(now), text, text}
 	return &Report{
 		Kind: kind, Version: version, Cluster: text, At: Time(now), By: text, Program: text,
-		Health:     string(client.HealthOK),
+		Health:     string(admin.HealthOK),
 		Unchecked:  map[string]string{},
 		Findings:   []api.Finding{{ID: text, Severity: text, Summary: text, Subject: text, Evidence: text, Next: text}},
 		Nodes:      slices.Repeat([]Node{{Name: text, State: text, Version: text, Zone: text, RootKey: text}}, 3),
@@ -62,7 +62,7 @@ func TestControls(t *testing.T) {
 		{"Tested:failed", func() { r.Audit.LastDrill = nil }},
 		{"Tested:failed", func() { r.At = Time(now.Add(drillWithin + time.Hour)) }},
 		{"Availability:failed", func() { r.Nodes = r.Nodes[:2] }},
-		{"Availability:failed", func() { r.Health = string(client.HealthDegraded) }},
+		{"Availability:failed", func() { r.Health = string(admin.HealthDegraded) }},
 		{"Regular:failed", func() { r.Previous.Recorded = false }},
 		{"Regular:not_checked", func() { r.Previous = nil }},
 		{"Who:failed", func() { r.Access.Broken = "why" }},
@@ -126,7 +126,7 @@ func TestEveryControlIsBrokenForReal(t *testing.T) {
 func TestNewestDrillDecides(t *testing.T) {
 	r := sound("a")
 	for _, act := range []string{audit.BackupDrillFailed, audit.BackupDrill} {
-		r.Audit.addEvent(&client.AuditEvent{Act: act, Time: now})
+		r.Audit.addEvent(&admin.AuditEvent{Act: act, Time: now})
 		if (notShown(r) == "") != (act == audit.BackupDrill) {
 			t.Errorf("after %s: %q", act, notShown(r))
 		}
@@ -137,7 +137,7 @@ func TestOnlyItsAuthorRecordsAReport(t *testing.T) {
 	s := &Saved{Report: *sound("viewer/a")}
 	records := func(by string, after time.Duration) bool {
 		detail := fmt.Sprintf("sha256=%x", s.Hash)
-		return s.isRecordedBy(&client.AuditEvent{Act: audit.Report, Detail: detail, By: by, Time: now.Add(after)})
+		return s.isRecordedBy(&admin.AuditEvent{Act: audit.Report, Detail: detail, By: by, Time: now.Add(after)})
 	}
 	if !records("viewer/a", time.Hour) || records("viewer/b", time.Hour) || records("viewer/a", 2*recordWithin) {
 		t.Error("the wrong events count as the record of a report")
@@ -160,7 +160,7 @@ func TestChanges(t *testing.T) {
 func TestOnlyTheNewestErasuresAreListed(t *testing.T) {
 	var a Audit
 	for n := range uint64(mostErasures + 5) {
-		a.addEvent(&client.AuditEvent{Number: n + 1, Act: audit.MailboxErase})
+		a.addEvent(&admin.AuditEvent{Number: n + 1, Act: audit.MailboxErase})
 	}
 	if a.Erased != mostErasures+5 || len(a.Erasures) != mostErasures || a.Erasures[0].Number != 6 {
 		t.Errorf("%d of %d are listed, from %d", len(a.Erasures), a.Erased, a.Erasures[0].Number)

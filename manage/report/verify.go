@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/audit"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
@@ -20,7 +21,7 @@ import (
 const recordWithin = 24 * time.Hour
 
 // isRecordedBy reports whether an audit event has recorded this report's hash, in time and by its author.
-func (s *Saved) isRecordedBy(e *client.AuditEvent) bool {
+func (s *Saved) isRecordedBy(e *admin.AuditEvent) bool {
 	return e.Act == audit.Report && e.Detail == fmt.Sprintf("sha256=%x", s.Hash) && e.By == s.By &&
 		e.Time.Sub(time.Time(s.At)) <= recordWithin
 }
@@ -55,7 +56,7 @@ func (s *Saved) Verify(ctx context.Context, e ops.Env, c *client.Client) (api.Re
 	if err != nil {
 		return d, err
 	}
-	err = log.Walk(ctx, new(ops.AuditChain), func(e *client.AuditEvent) error {
+	err = log.Walk(ctx, new(ops.AuditChain), func(e *admin.AuditEvent) error {
 		if d.Event == 0 && s.isRecordedBy(e) {
 			d.Event, d.By, d.At = e.Number, e.By, api.Time(e.Time)
 		}

@@ -36,7 +36,7 @@ type WebKeys interface {
 }
 
 // AskBackups returns the state of the cluster's backups. If current is set, a quorum must confirm that state.
-func (e Env) AskBackups(ctx context.Context, current bool) (b *client.Backups, err error) {
+func (e Env) AskBackups(ctx context.Context, current bool) (b *admin.Backups, err error) {
 	err = e.Ask(ctx, func(ctx context.Context, c *client.Client) error {
 		if current {
 			b, err = admin.New(c).CurrentBackups(ctx)
@@ -50,7 +50,7 @@ func (e Env) AskBackups(ctx context.Context, current bool) (b *client.Backups, e
 
 // askStatus returns the running cluster's status, with the state of the backups from their leader. It fails unless the
 // caller is an operator, and some node reports which CAs it trusts.
-func (e Env) askStatus(ctx context.Context) (s *client.Status, err error) {
+func (e Env) askStatus(ctx context.Context) (s *admin.Status, err error) {
 	err = e.Ask(ctx, func(ctx context.Context, c *client.Client) error {
 		b, err := admin.New(c).Backups(ctx)
 		if err == nil {
@@ -63,7 +63,7 @@ func (e Env) askStatus(ctx context.Context) (s *client.Status, err error) {
 			return &fail.Error{Exit: fail.ExitDenied, Code: string(client.CodePermissionDenied),
 				Message: "the cluster reveals its backup destination only to operators",
 				Hint:    advice.AsOperator}
-		case !slices.ContainsFunc(s.Nodes, func(n client.NodeStatus) bool { return n.Info != nil }):
+		case !slices.ContainsFunc(s.Nodes, func(n admin.NodeStatus) bool { return n.Info != nil }):
 			return &fail.Error{Exit: fail.ExitUnreachable, Code: string(client.CodeUnavailable), Again: true,
 				Message: "no node reported which CAs it trusts", Hint: "check sealmq status and try again"}
 		}

@@ -187,7 +187,7 @@ func readStoreCA(flag, address string) (text []byte, err error) {
 
 // explainTrustMismatch says how the CAs that the nodes trust differ from the held ones, or returns "" if they are the
 // same.
-func explainTrustMismatch(s *client.Status, held []pki.Held) string {
+func explainTrustMismatch(s *admin.Status, held []pki.Held) string {
 	return doctor.KitOutdated(doctor.KitDigest(s.Backups.Signer, s.Backups.Destination, listLives(held), nil), s, nil)
 }
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/destination"
 	"github.com/sealmq/sealmq/manage/api"
@@ -91,7 +91,7 @@ func (r *KitRenewal) drillKit(ctx context.Context, kit *backup.Kit) error {
 
 // ListRehearsalSigns returns the reasons why a restored cluster may be only a rehearsal, beside a cluster that still
 // runs. Nothing in a restore says which of the two it is. There is no reason left once the cluster has its own kit.
-func (r *KitRenewal) ListRehearsalSigns(ctx context.Context, now *client.Status) (signs []string) {
+func (r *KitRenewal) ListRehearsalSigns(ctx context.Context, now *admin.Status) (signs []string) {
 	b := now.Backups
 	switch {
 	case r.Former == nil && b.Signer != "" && !b.Kit.Made.Before(b.Restored):

@@ -40,8 +40,8 @@ func OpenCluster(ctx context.Context, e ops.Env, c *client.Client, confirmed boo
 }
 
 // awaitCopiesAndOpen waits until a majority has the restored data, for as long as ctx allows, and opens the cluster.
-func awaitCopiesAndOpen(ctx context.Context, e ops.Env, c *client.Client, b *client.Backups,
-) (_ *client.Backups, err error) {
+func awaitCopiesAndOpen(ctx context.Context, e ops.Env, c *client.Client, b *admin.Backups,
+) (_ *admin.Backups, err error) {
 	until, _ := ctx.Deadline()
 	for b.Closed && b.Copies <= b.Members/2 && time.Until(until) > 2*copiesEvery {
 		e.Step("%d of %d nodes have all the restored data", b.Copies, b.Members)
@@ -65,7 +65,7 @@ func awaitCopiesAndOpen(ctx context.Context, e ops.Env, c *client.Client, b *cli
 // listRights returns all grants, blocks, address rules and accounts of a cluster.
 func listRights(ctx context.Context, c *client.Client) (api.Rights, error) {
 	d := api.Rights{Grants: []api.Grant{}, Blocks: []api.BlockItem{}}
-	grants, err := client.Collect(admin.New(c).Grants(ctx, client.GrantFilter{}))
+	grants, err := client.Collect(admin.New(c).Grants(ctx, admin.GrantFilter{}))
 	if err != nil {
 		return d, err
 	}
@@ -93,7 +93,7 @@ func listRights(ctx context.Context, c *client.Client) (api.Rights, error) {
 }
 
 // listUnfinished returns the settings that a restore could not carry over and that have not been configured since.
-func listUnfinished(ctx context.Context, c *client.Client, b *client.Backups) ([]api.Unfinished, error) {
+func listUnfinished(ctx context.Context, c *client.Client, b *admin.Backups) ([]api.Unfinished, error) {
 	left := []api.Unfinished{}
 	if len(b.ToDo) == 0 {
 		return left, nil

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
@@ -26,7 +26,7 @@ type Pruning struct {
 
 // preparePrune checks this machine's clock, by which backups expire. It returns the state of the cluster's backups as
 // it is after the destination was listed, or nil if the cluster has not named the signer.
-func (s *Source) preparePrune(ctx context.Context) (*client.Backups, error) {
+func (s *Source) preparePrune(ctx context.Context) (*admin.Backups, error) {
 	if _, err := s.CheckClock(ctx, time.Time{}); err != nil {
 		return nil, err
 	}
@@ -112,7 +112,7 @@ func (s *Source) RemoveFormerSigner(ctx context.Context, typed string, rehearsal
 
 // newestDamaged reports whether a cluster knows of damaged files, and of no backup that is free of them. They may have
 // been found in an older backup, on which the newest builds. Damage to the ledger alone names no backup.
-func newestDamaged(b *client.Backups) bool {
+func newestDamaged(b *admin.Backups) bool {
 	return b != nil && b.Damage.Objects > 0 && b.Damage.Backup != 0 && b.Damage.Whole == 0
 }
 

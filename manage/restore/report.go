@@ -75,7 +75,7 @@ var errOtherSigner = errors.New("the cluster has a different signer")
 // tellCluster connects to the running cluster, and calls note if that has the signer whose backups were read. Otherwise
 // it returns errOtherSigner.
 func (s *Source) tellCluster(ctx context.Context,
-	note func(context.Context, *client.Client, *client.Backups) error) error {
+	note func(context.Context, *client.Client, *admin.Backups) error) error {
 	return s.Ask(ctx, func(ctx context.Context, c *client.Client) error {
 		b, err := admin.New(c).Backups(ctx)
 		if err != nil {
@@ -94,8 +94,8 @@ func (s *Source) reportVerified(ctx context.Context, l *backup.List) error {
 	if !s.hasClusterToTell() {
 		return nil
 	}
-	err := s.tellCluster(ctx, func(ctx context.Context, c *client.Client, _ *client.Backups) error {
-		b, err := admin.New(c).NoteVerified(ctx, client.Backup{Number: l.Number, Time: l.Time()})
+	err := s.tellCluster(ctx, func(ctx context.Context, c *client.Client, _ *admin.Backups) error {
+		b, err := admin.New(c).NoteVerified(ctx, admin.Backup{Number: l.Number, Time: l.Time()})
 		if err == nil && !b.Damage.Found.IsZero() {
 			s.Say("damage was reported, and backups from before its repair do not count as verified: see sealmq " +
 				"backup status")
@@ -126,7 +126,7 @@ func (s *Source) reportDrill(ctx context.Context, l *backup.List) {
 	if !s.hasClusterToTell() {
 		return
 	}
-	err := s.tellCluster(ctx, func(ctx context.Context, c *client.Client, _ *client.Backups) error {
+	err := s.tellCluster(ctx, func(ctx context.Context, c *client.Client, _ *admin.Backups) error {
 		return admin.New(c).NoteDrill(ctx, l.Number)
 	})
 	if err != nil && !errors.Is(err, errOtherSigner) {
@@ -138,7 +138,7 @@ func (s *Source) reportDrill(ctx context.Context, l *backup.List) {
 // may be that of a copy that is behind.
 func (s *Source) reportOlder(ctx context.Context, outcome error) error {
 	var lost uint64
-	err := s.tellCluster(ctx, func(_ context.Context, _ *client.Client, b *client.Backups) error {
+	err := s.tellCluster(ctx, func(_ context.Context, _ *client.Client, b *admin.Backups) error {
 		if b.Destination == s.From {
 			lost = min(api.BackupHead(b).Backup, s.Expect.Backup) // a later one may have been made since the listing
 		}
@@ -159,8 +159,8 @@ func (s *Source) ReportDamage(ctx context.Context, d backup.Damage, outcome erro
 	if !s.hasClusterToTell() || len(d.Names) == 0 {
 		return outcome
 	}
-	var after *client.Backups
-	err := s.tellCluster(ctx, func(ctx context.Context, c *client.Client, _ *client.Backups) (err error) {
+	var after *admin.Backups
+	err := s.tellCluster(ctx, func(ctx context.Context, c *client.Client, _ *admin.Backups) (err error) {
 		after, err = admin.New(c).NoteDamage(ctx, admin.BackupDamage{Backup: d.Backup, Whole: d.Whole, Names: d.Names})
 		return err
 	})

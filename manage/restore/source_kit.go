@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/destination"
 	"github.com/sealmq/sealmq/internal/org"
@@ -81,7 +82,7 @@ func (s *Source) CheckKitIsCurrent(ctx context.Context, loadContext func() (*cli
 	if err != nil && named {
 		return err
 	}
-	var now *client.Status
+	var now *admin.Status
 	if err == nil {
 		now, err = s.askStatus(ctx)
 	}

@@ -360,7 +360,7 @@ func (a *addition) issueCertificate(keys publicKeys) (*pki.Certificate, error) {
 func (a *addition) ensureGrants(ctx context.Context, action string, patterns []string) error {
 	for _, pattern := range patterns {
 		_, late, err := admin.New(a.Client).EnsureGrant(ctx,
-			client.GrantSpec{Subject: a.Name, Actions: action, Resource: pattern})
+			admin.GrantSpec{Subject: a.Name, Actions: action, Resource: pattern})
 		if err != nil {
 			return err
 		}

@@ -22,7 +22,7 @@ type survey struct {
 	principals   map[string]*admin.Principal
 	blocks       map[string]time.Time
 	certificates map[string]*pki.Certificate // the newest of each name
-	grants       []client.Grant
+	grants       []admin.Grant
 	titles       []*org.Statement
 }
 
@@ -51,7 +51,7 @@ func (o Operator) surveyServices(ctx context.Context) (*survey, error) {
 		return nil, fail.NeedsAdmin(o.Client, err)
 	}
 	s := &survey{principals: known.ByName, blocks: blocks, certificates: map[string]*pki.Certificate{}}
-	if s.grants, err = client.Collect(admin.New(o.Client).Grants(ctx, client.GrantFilter{})); err != nil {
+	if s.grants, err = client.Collect(admin.New(o.Client).Grants(ctx, admin.GrantFilter{})); err != nil {
 		return nil, err
 	}
 	if known.Complete {

@@ -66,7 +66,7 @@ func testPublish(t *testing.T, f fixture) {
 // untitled creates a mailbox for an owner whose grant was added without the organisation's key.
 func untitled(t *testing.T, cluster *clienttest.Cluster, owner, mailbox string) *client.Client {
 	c := cluster.Client(owner)
-	grant := client.GrantSpec{Subject: owner, Actions: "manage", Resource: mailbox}
+	grant := admin.GrantSpec{Subject: owner, Actions: "manage", Resource: mailbox}
 	if _, _, err := admin.New(cluster.Admin()).EnsureGrant(t.Context(), grant); err != nil {
 		t.Fatal(err)
 	}

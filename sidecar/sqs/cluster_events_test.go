@@ -114,7 +114,7 @@ func (w *world) backUp() (undo func()) {
 	w.check(err)
 	signer, err := backup.ParseSigner(setup.Signer)
 	w.check(err)
-	_, err = admin.New(operator).CreateBackup(ctx, client.BackupOptions{})
+	_, err = admin.New(operator).CreateBackup(ctx, admin.BackupOptions{})
 	w.check(err)
 
 	return func() {

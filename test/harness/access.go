@@ -50,7 +50,7 @@ func NewContext(cluster [16]byte, members []broker.Member, identity string) *cli
 // Grant does what "sealmq grant add" does: it adds a grant, and signs the title for it if the tree has the
 // organisation's key. It can be repeated after a failure.
 func Grant(ctx context.Context, operator *client.Client, treeDir, subject, actions, resource string) error {
-	spec := client.GrantSpec{Subject: subject, Actions: actions, Resource: resource}
+	spec := admin.GrantSpec{Subject: subject, Actions: actions, Resource: resource}
 	if _, _, err := admin.New(operator).EnsureGrant(ctx, spec); err != nil {
 		return err
 	}

@@ -48,14 +48,14 @@ func (c *cluster) stop() {
 }
 
 // healthy waits until all nodes serve, and returns the status of the only mail group.
-func (c *cluster) healthy(ctx context.Context) (client.GroupStatus, error) {
-	var status *client.Status
+func (c *cluster) healthy(ctx context.Context) (admin.GroupStatus, error) {
+	var status *admin.Status
 	var err error
 	if !harness.Poll(func() bool {
 		status, err = admin.New(c.admin).Status(ctx)
-		return err == nil && status.Health == client.HealthOK
+		return err == nil && status.Health == admin.HealthOK
 	}) {
-		return client.GroupStatus{}, fmt.Errorf("the cluster is not healthy: %+v, %v\n%s", status, err, c.ReadLogs())
+		return admin.GroupStatus{}, fmt.Errorf("the cluster is not healthy: %+v, %v\n%s", status, err, c.ReadLogs())
 	}
 	return status.Groups[len(status.Groups)-1], nil
 }

@@ -153,7 +153,7 @@ func (c *cluster) backUpDespiteKill(writer bool) (ended time.Time) {
 	ctx, cancel := context.WithTimeout(c.t.Context(), 5*patience)
 	defer cancel()
 	killed, share := false, rand.Float64()*0.6-0.1 // sometimes before it has written anything
-	kill := func(run client.BackupRun) {
+	kill := func(run admin.BackupRun) {
 		if killed || float64(run.Done) < share*float64(max(run.Total, 1)) {
 			return
 		}
@@ -170,7 +170,7 @@ func (c *cluster) backUpDespiteKill(writer bool) (ended time.Time) {
 		}
 	}
 	for full := false; !killed; full = true { // a backup may be over before it is seen
-		b, err := admin.New(operator).CreateBackup(ctx, client.BackupOptions{Full: full, Rate: 4 << 20, Progress: kill})
+		b, err := admin.New(operator).CreateBackup(ctx, admin.BackupOptions{Full: full, Rate: 4 << 20, Progress: kill})
 		must(c.t, err)
 		if b.Newest.Lost > 0 {
 			c.t.Errorf("backup %d lacks %d bodies", b.Newest.Number, b.Newest.Lost)

@@ -51,7 +51,7 @@ func TestBesideGreedyClients(t *testing.T) {
 	operator := c.connect("admin")
 	for _, g := range [][3]string{{"owner", "manage", "a.>"}, {"few", "stat", "*.none"}} {
 		_, _, err := admin.New(operator).EnsureGrant(t.Context(),
-			client.GrantSpec{Subject: g[0], Actions: g[1], Resource: g[2]})
+			admin.GrantSpec{Subject: g[0], Actions: g[1], Resource: g[2]})
 		must(t, err)
 	}
 	owner, made := c.connect("owner"), 0

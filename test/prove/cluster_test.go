@@ -140,7 +140,7 @@ func (c *cluster) people(more ...string) {
 		must(c.t, harness.CreateIdentity(c.Dir, name, role, 0))
 	}
 	operator := c.connect("admin")
-	spec := client.GrantSpec{Subject: "prove", Actions: "manage", Resource: "prove.>"}
+	spec := admin.GrantSpec{Subject: "prove", Actions: "manage", Resource: "prove.>"}
 	_, _, err := admin.New(operator).EnsureGrant(c.t.Context(), spec)
 	must(c.t, err)
 }

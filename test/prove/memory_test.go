@@ -255,7 +255,7 @@ func (c *cluster) caughtUp(node string) {
 	for until := time.Now().Add(5 * readyWithin); ; time.Sleep(100 * time.Millisecond) {
 		s, err := admin.New(operator).Status(c.t.Context())
 		if err == nil &&
-			!slices.ContainsFunc(s.Groups, func(g client.GroupStatus) bool { return g.Applied[node] < g.Commit }) {
+			!slices.ContainsFunc(s.Groups, func(g admin.GroupStatus) bool { return g.Applied[node] < g.Commit }) {
 			return
 		}
 		if time.Now().After(until) {

@@ -154,7 +154,7 @@ func (w *ward) awaitHealth() {
 	w.t.Helper()
 	w.await("a healthy cluster", 2*readyWithin, func() bool {
 		s, err := admin.New(w.operator).Status(w.t.Context())
-		return err == nil && s.Health == client.HealthOK
+		return err == nil && s.Health == admin.HealthOK
 	})
 }
 

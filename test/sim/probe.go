@@ -113,7 +113,7 @@ func (p *probe) pass(ctx context.Context, mailbox string, size int) error {
 // progress returns nil when the control group has stored a grant, and a message has passed through every mail group.
 func (p *probe) progress(ctx context.Context) error {
 	err := retry(ctx, func() error {
-		spec := client.GrantSpec{Subject: probeName, Actions: "stat", Resource: fmt.Sprint(probeName, ".", p.number())}
+		spec := admin.GrantSpec{Subject: probeName, Actions: "stat", Resource: fmt.Sprint(probeName, ".", p.number())}
 		_, _, err := admin.New(p.world.Admin()).EnsureGrant(ctx, spec)
 		return err
 	})

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/web/page"
 )
@@ -31,35 +30,35 @@ func (c *Console) accessRoutes() []page.Route {
 	}
 }
 
-var grantList = listSpec[client.Grant]{
-	matches: func(g *client.Grant, s search) bool {
+var grantList = listSpec[admin.Grant]{
+	matches: func(g *admin.Grant, s search) bool {
 		return s.finds(g.Subject, g.Resource, strings.Join(g.Actions, ","))
 	},
-	columns: []column[client.Grant]{
-		ascending("name", func(g *client.Grant) string { return g.Subject + " " + g.Resource }),
-		ascending("on", func(g *client.Grant) string { return g.Resource }),
+	columns: []column[admin.Grant]{
+		ascending("name", func(g *admin.Grant) string { return g.Subject + " " + g.Resource }),
+		ascending("on", func(g *admin.Grant) string { return g.Resource }),
 	},
 }
 
 func showGrants(v *visit) error {
-	list, err := grantList.read(v, &v.console.lists.grants, func(ctx context.Context) iter.Seq2[client.Grant, error] {
-		return v.admin().Grants(ctx, client.GrantFilter{})
+	list, err := grantList.read(v, &v.console.lists.grants, func(ctx context.Context) iter.Seq2[admin.Grant, error] {
+		return v.admin().Grants(ctx, admin.GrantFilter{})
 	})
 	if err != nil {
 		return err
 	}
 	return v.show("grants", "Grants", struct {
-		listView[client.Grant]
+		listView[admin.Grant]
 		Actions []string
 	}{list, grantActions})
 }
 
-var blockList = listSpec[client.Block]{
-	matches: func(b *client.Block, s search) bool { return s.finds(b.Principal, b.By) },
-	columns: []column[client.Block]{
-		ascending("name", func(b *client.Block) string { return b.Principal }),
-		ascending("by", func(b *client.Block) string { return b.By }),
-		descending("time", func(b *client.Block) int64 { return b.At.UnixMilli() }),
+var blockList = listSpec[admin.Block]{
+	matches: func(b *admin.Block, s search) bool { return s.finds(b.Principal, b.By) },
+	columns: []column[admin.Block]{
+		ascending("name", func(b *admin.Block) string { return b.Principal }),
+		ascending("by", func(b *admin.Block) string { return b.By }),
+		descending("time", func(b *admin.Block) int64 { return b.At.UnixMilli() }),
 	},
 }
 

@@ -6,7 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/sys/ingress"
@@ -57,7 +56,7 @@ var accessActions = []action{
 }
 
 func planGrant(v *visit) (*plan, error) {
-	spec := client.GrantSpec{
+	spec := admin.GrantSpec{
 		Subject: v.Get("who"), Actions: strings.Join(v.Values["may"], ","), Resource: strings.TrimSpace(v.Get("on")),
 	}
 	if spec.Actions == "" {
@@ -95,7 +94,7 @@ func (v *visit) namesakes(ctx context.Context, name string) (all []string) {
 }
 
 func planRevoke(v *visit) (*plan, error) {
-	for g, err := range v.admin().Grants(v.ctx, client.GrantFilter{Subject: v.Get("who")}) {
+	for g, err := range v.admin().Grants(v.ctx, admin.GrantFilter{Subject: v.Get("who")}) {
 		if err != nil {
 			return nil, err
 		} else if g.ID.String() != v.Get("id") {

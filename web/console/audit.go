@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/audit"
 	"github.com/sealmq/sealmq/manage/ops"
 	"github.com/sealmq/sealmq/web/page"
@@ -156,7 +157,7 @@ func (v *visit) named(events []ops.GroupEvent, wanted string) (all []event) {
 	}
 	for _, e := range events {
 		row := event{GroupEvent: e, Name: names[e.Mailbox]}
-		if wanted != "" && e.Mailbox == client.AuditName(wanted) {
+		if wanted != "" && e.Mailbox == admin.AuditName(wanted) {
 			row.Name = wanted
 		}
 		if row.Name == "" && e.Mailbox != [16]byte{} {
@@ -169,17 +170,17 @@ func (v *visit) named(events []ops.GroupEvent, wanted string) (all []event) {
 
 func (v *visit) readNames(ctx context.Context) (map[[16]byte]string, error) {
 	names := map[[16]byte]string{}
-	for g, err := range v.admin().Grants(ctx, client.GrantFilter{}) {
+	for g, err := range v.admin().Grants(ctx, admin.GrantFilter{}) {
 		if err != nil {
 			return nil, err
 		}
-		names[client.AuditName(g.Resource)] = g.Resource
+		names[admin.AuditName(g.Resource)] = g.Resource
 	}
 	for box, err := range v.Client.Mailboxes(ctx, client.MailboxFilter{}) {
 		if err != nil || len(names) >= mostNames {
 			return names, err
 		}
-		names[client.AuditName(box.Name)] = box.Name
+		names[admin.AuditName(box.Name)] = box.Name
 	}
 	return names, nil
 }

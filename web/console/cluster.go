@@ -26,18 +26,18 @@ func (c *Console) clusterRoutes() []page.Route {
 type health struct{ Tone, Title, Text string }
 
 var healths = map[string]health{
-	client.HealthOK:       {"good", "The cluster is healthy", ""},
-	client.HealthDegraded: {"warning", "The cluster is degraded", "It still stores and delivers messages."},
-	client.HealthNoQuorum: {"problem", "The cluster has no quorum",
+	admin.HealthOK:       {"good", "The cluster is healthy", ""},
+	admin.HealthDegraded: {"warning", "The cluster is degraded", "It still stores and delivers messages."},
+	admin.HealthNoQuorum: {"problem", "The cluster has no quorum",
 		"A group lacks a majority of its nodes, and can neither store nor deliver messages."},
-	client.HealthNoLeader: {"warning", "A group has no leader", "An election usually takes a few seconds."},
-	client.HealthFull:     {"problem", "A disk is nearly full", "Sends are refused. Receiving still works."},
-	client.HealthClosed:   {"warning", "The cluster is closed", "It was restored, and no operator has opened it yet."},
-	client.HealthTimeAhead: {"problem", "The cluster's time is ahead of its clocks",
+	admin.HealthNoLeader: {"warning", "A group has no leader", "An election usually takes a few seconds."},
+	admin.HealthFull:     {"problem", "A disk is nearly full", "Sends are refused. Receiving still works."},
+	admin.HealthClosed:   {"warning", "The cluster is closed", "It was restored, and no operator has opened it yet."},
+	admin.HealthTimeAhead: {"problem", "The cluster's time is ahead of its clocks",
 		"Clients refuse to send until an operator confirms the clock."},
 }
 
-func healthOf(s *client.Status) health {
+func healthOf(s *admin.Status) health {
 	h := cmp.Or(healths[s.Health], health{"warning", "The cluster reports " + s.Health, ""})
 	if s.Stores() && s.CanLose == 0 {
 		h.Text += " It cannot lose another node."
@@ -49,7 +49,7 @@ func healthOf(s *client.Status) health {
 
 // A node is a row of the table of nodes.
 type node struct {
-	client.NodeStatus
+	admin.NodeStatus
 	Tone        string
 	Leads       int // groups
 	DiskPercent float64
@@ -58,7 +58,7 @@ type node struct {
 	Fsync       string
 }
 
-func nodesOf(s *client.Status) (all []node) {
+func nodesOf(s *admin.Status) (all []node) {
 	for _, status := range s.Nodes {
 		n := node{NodeStatus: status, Tone: "problem"}
 		switch n.State {
@@ -70,7 +70,7 @@ func nodesOf(s *client.Status) (all []node) {
 		if n.State == "ok" && n.SlowDisk {
 			n.Tone = "warning"
 		}
-		if n.State == "starting" && s.Health == client.HealthNoQuorum {
+		if n.State == "starting" && s.Health == admin.HealthNoQuorum {
 			n.State = "waiting for a quorum"
 		}
 		for _, g := range s.Groups {
@@ -100,7 +100,7 @@ func showOverview(v *visit) error {
 	}
 	d := struct {
 		*visit
-		Status      *client.Status
+		Status      *admin.Status
 		Health      health
 		Nodes       []node
 		Working     int
@@ -130,7 +130,7 @@ func showOverview(v *visit) error {
 
 // A group is a row of the table of groups.
 type group struct {
-	client.GroupStatus
+	admin.GroupStatus
 	Layout *admin.LayoutGroup // nil if it is unknown
 }
 
@@ -182,7 +182,7 @@ func showBackups(v *visit) error {
 	}
 	d := struct {
 		*visit
-		Backups  *client.Backups
+		Backups  *admin.Backups
 		Findings []api.Finding
 	}{visit: v, Backups: status.Backups}
 	if d.Backups != nil {

@@ -53,7 +53,7 @@ func (c *testCluster) auditHead() uint64 {
 	for deadline := time.Now().Add(5 * time.Minute); time.Now().Before(deadline); time.Sleep(10 * time.Millisecond) {
 		log, err := admin.New(c.admin).AuditLog(c.t.Context(), 0, time.Time{})
 		check(c.t, err)
-		if slices.ContainsFunc(log.Events, func(e client.AuditEvent) bool { return e.Act == "members" }) {
+		if slices.ContainsFunc(log.Events, func(e admin.AuditEvent) bool { return e.Act == "members" }) {
 			return log.Last
 		}
 	}
@@ -71,7 +71,7 @@ type example struct {
 // examples has every action, in an order in which each succeeds on the cluster of startShop.
 func examples(t *testing.T, c *testCluster) []example {
 	g, _, err := admin.New(c.admin).EnsureGrant(t.Context(),
-		client.GrantSpec{Subject: "old", Actions: "send", Resource: "shop"})
+		admin.GrantSpec{Subject: "old", Actions: "send", Resource: "shop"})
 	check(t, err)
 	all := []example{
 		{"requeue", "mailbox=shop&seq=1", false, false, "dead requeue shop 1", "Requeued 1 message."},
@@ -141,7 +141,7 @@ func TestActions(t *testing.T) {
 		s.act(e.action, confirmed, "<code>sealmq "+e.command+"</code>", e.shows)
 		log, err := admin.New(c.admin).AuditLog(t.Context(), head, time.Time{})
 		check(t, err)
-		if !slices.ContainsFunc(log.Events, func(e client.AuditEvent) bool { return e.By == ann.Name }) {
+		if !slices.ContainsFunc(log.Events, func(e admin.AuditEvent) bool { return e.By == ann.Name }) {
 			t.Errorf("%s has left no audit event", e.action)
 		}
 	}
@@ -255,7 +255,7 @@ func TestBackupOutlivesItsRequestAndCanBeStopped(t *testing.T) {
 	}
 	_, err := admin.New(c.admin).InitBackups(ctx, t.TempDir(), recipients)
 	check(t, err)
-	_, err = admin.New(c.admin).ScheduleBackups(ctx, client.BackupSchedule{Rate: 10_000})
+	_, err = admin.New(c.admin).ScheduleBackups(ctx, admin.BackupSchedule{Rate: 10_000})
 	check(t, err)
 	for range 4 { // seven minutes at that rate
 		_, err = c.shop.Send(ctx, "shop", make([]byte, 1<<20))
@@ -306,7 +306,7 @@ func TestPaging(t *testing.T) {
 	check(t, err)
 	for i := range pageSize + 5 {
 		_, _, err := admin.New(c.admin).EnsureGrant(ctx,
-			client.GrantSpec{Subject: "g", Actions: "stat", Resource: names[i]})
+			admin.GrantSpec{Subject: "g", Actions: "stat", Resource: names[i]})
 		check(t, err)
 		_, err = c.shop.Send(ctx, "shop", nil, client.After(time.Hour))
 		check(t, err)

@@ -58,9 +58,9 @@ type timelineEvent struct {
 }
 
 var healthNames = map[string]string{
-	client.HealthOK: "Healthy", client.HealthDegraded: "Degraded", client.HealthNoQuorum: "No quorum",
-	client.HealthNoLeader: "No leader", client.HealthFull: "Disk full", client.HealthClosed: "Closed",
-	client.HealthTimeAhead: "Time ahead", admin.HealthUnknown: "No record",
+	admin.HealthOK: "Healthy", admin.HealthDegraded: "Degraded", admin.HealthNoQuorum: "No quorum",
+	admin.HealthNoLeader: "No leader", admin.HealthFull: "Disk full", admin.HealthClosed: "Closed",
+	admin.HealthTimeAhead: "Time ahead", admin.HealthUnknown: "No record",
 }
 
 func (v *visit) readHistory(o admin.HistoryOptions) (*admin.History, error) {
@@ -112,7 +112,7 @@ func timelineOf(h *admin.History) *timeline {
 			Continues: !p.Until.Before(h.Until),
 		}
 		t.Strip = append(t.Strip, span)
-		if p.Health != client.HealthOK {
+		if p.Health != admin.HealthOK {
 			t.Incidents = append(t.Incidents, span)
 		}
 	}
@@ -127,8 +127,8 @@ func timelineOf(h *admin.History) *timeline {
 
 // compareSeverity puts the times when the cluster has stored messages first, and otherwise the shorter periods.
 func compareSeverity(a, b healthSpan) int {
-	if wire.CompareHealth(a.Health, client.HealthDegraded) <= 0 ||
-		wire.CompareHealth(b.Health, client.HealthDegraded) <= 0 {
+	if wire.CompareHealth(a.Health, admin.HealthDegraded) <= 0 ||
+		wire.CompareHealth(b.Health, admin.HealthDegraded) <= 0 {
 		return cmp.Or(wire.CompareHealth(a.Health, b.Health), cmp.Compare(a.Length, b.Length))
 	}
 	return cmp.Compare(a.Length, b.Length)

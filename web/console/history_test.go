@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/manage/local"
 )
@@ -65,15 +64,15 @@ func TestLaterRestartsDoNotHideAnOutage(t *testing.T) {
 		h.Periods = append(h.Periods, admin.HealthPeriod{From: h.Until, Until: h.Until.Add(length), Health: health})
 		h.Until = h.Until.Add(length)
 	}
-	add(client.HealthNoQuorum, time.Minute)
+	add(admin.HealthNoQuorum, time.Minute)
 	for range 10 {
-		add(client.HealthNoLeader, time.Second)
-		add(client.HealthDegraded, time.Hour)
+		add(admin.HealthNoLeader, time.Second)
+		add(admin.HealthDegraded, time.Hour)
 	}
 	add(admin.HealthUnknown, time.Hour)
 	day := timelineOf(h)
 	day.shorten()
-	isOutage := func(s healthSpan) bool { return s.Health == client.HealthNoQuorum }
+	isOutage := func(s healthSpan) bool { return s.Health == admin.HealthNoQuorum }
 	if top := day.Strip[len(day.Strip)-1]; !isOutage(top) {
 		t.Errorf("%v is drawn over the outage", top)
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/web/page"
 )
@@ -117,9 +118,9 @@ func TestLeaverIsReported(t *testing.T) {
 func TestLongListIsIncompleteUntilItIsScanned(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const length = 3 * liveRows
-		blocks := func(context.Context) iter.Seq2[client.Block, error] {
-			return func(yield func(client.Block, error) bool) {
-				for i := int64(1); i <= length && yield(client.Block{At: time.Unix(i, 0)}, nil); i++ {
+		blocks := func(context.Context) iter.Seq2[admin.Block, error] {
+			return func(yield func(admin.Block, error) bool) {
+				for i := int64(1); i <= length && yield(admin.Block{At: time.Unix(i, 0)}, nil); i++ {
 					time.Sleep(time.Millisecond)
 				}
 			}

@@ -207,7 +207,7 @@ func roleOf(ctx context.Context, c *client.Client) Role {
 	if errors.Is(err, client.CodePermissionDenied) {
 		return service
 	}
-	quorum := err == nil && status.Health != client.HealthNoQuorum
+	quorum := err == nil && status.Health != admin.HealthNoQuorum
 	if name, ok := strings.CutPrefix(c.Principal(), fail.PersonPrefix); ok {
 		if quorum {
 			for account, err := range admin.New(c).Accounts(ctx, admin.AccountFilter{Name: name}) {

@@ -5,7 +5,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 )
 
@@ -107,8 +106,8 @@ func (s *shared[T]) expire() {
 // sharedLists has the scans of the lists that can be too long to read for each page.
 type sharedLists struct {
 	mailboxes shared[[]mailboxRow]
-	grants    shared[[]client.Grant]
-	blocks    shared[[]client.Block]
+	grants    shared[[]admin.Grant]
+	blocks    shared[[]admin.Block]
 	accounts  shared[[]admin.Account]
 }
 

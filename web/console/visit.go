@@ -75,11 +75,11 @@ func (v *visit) end() {
 }
 
 // status asks the nodes, which answer even without a quorum.
-func (v *visit) status() (*client.Status, error) { return admin.New(v.Client).Status(v.ctx) }
+func (v *visit) status() (*admin.Status, error) { return admin.New(v.Client).Status(v.ctx) }
 
 // hasLeaders reports whether requests can be expected to get an answer.
-func hasLeaders(s *client.Status) bool {
-	return s.Health != client.HealthNoQuorum && s.Health != client.HealthNoLeader
+func hasLeaders(s *admin.Status) bool {
+	return s.Health != admin.HealthNoQuorum && s.Health != admin.HealthNoLeader
 }
 
 // needQuorum fails at once where a request for a leader would wait for its time limit.
@@ -88,7 +88,7 @@ func (v *visit) needQuorum() error {
 		return nil
 	}
 	s, err := v.status()
-	if err == nil && s.Health == client.HealthNoQuorum {
+	if err == nil && s.Health == admin.HealthNoQuorum {
 		return &page.Error{Status: http.StatusServiceUnavailable, Title: "The cluster has no quorum",
 			Text: "This page needs a majority of replicas.", Hint: "The overview says which nodes are missing.",
 			Next: page.Link{Text: "Go to the overview", URL: v.Site.Link("/")}}

@@ -7,7 +7,6 @@ import (
 
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/restore"
-	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/manage/api"
@@ -52,9 +51,9 @@ func RestorableState(r backup.Restorable) string {
 func StoredGrantsOf(grants []storage.Grant) []api.Grant {
 	docs := []api.Grant{}
 	for _, g := range grants {
-		docs = append(docs, api.GrantOf("", client.Grant{
+		docs = append(docs, api.GrantOf("", admin.Grant{
 			ID: g.ID, Subject: g.Subject, Actions: wire.Actions(g.Actions).Names(), Resource: g.Resource,
-			Limits: client.GrantLimits{Messages: client.Rate(g.Limits.Messages), Bytes: client.Rate(g.Limits.Bytes)},
+			Limits: admin.GrantLimits{Messages: admin.Rate(g.Limits.Messages), Bytes: admin.Rate(g.Limits.Bytes)},
 		}))
 	}
 	return docs

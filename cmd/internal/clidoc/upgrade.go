@@ -6,7 +6,7 @@ import (
 	"strconv"
 
 	"github.com/sealmq/sealmq/broker/machine"
-	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/human"
 	"github.com/sealmq/sealmq/manage/api"
 )
@@ -21,7 +21,7 @@ type Upgrade struct {
 }
 
 // UpgradeOf describes how far the upgrade of a cluster is.
-func UpgradeOf(s *client.Status) Upgrade {
+func UpgradeOf(s *admin.Status) Upgrade {
 	d := Upgrade{Kind: "Upgrade", Nodes: []UpgradeNode{}}
 	for i, g := range s.Groups {
 		if i == 0 || g.Level < d.Level {
@@ -32,7 +32,7 @@ func UpgradeOf(s *client.Status) Upgrade {
 		d.Newest = max(d.Newest, n.Level)
 		d.Nodes = append(d.Nodes, UpgradeNode{n.Node, n.State, human.Version(n.Version), n.Level})
 	}
-	older := func(n client.NodeStatus) bool { return n.Level < d.Newest }
+	older := func(n admin.NodeStatus) bool { return n.Level < d.Newest }
 	switch {
 	case s.Upgraded():
 		d.State = "finished"

@@ -4,28 +4,28 @@ import (
 	"testing"
 
 	"github.com/sealmq/sealmq/broker/machine"
-	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/manage/api"
 )
 
 func TestUpgradeIsFinishedOnlyOnOneVersion(t *testing.T) {
-	node := func(version string, level int) client.NodeStatus {
-		return client.NodeStatus{Version: version, Level: level}
+	node := func(version string, level int) admin.NodeStatus {
+		return admin.NodeStatus{Version: version, Level: level}
 	}
 	now, before := node("v0.9.0", machine.Level), node("v0.8.0", machine.Level-1)
 	for name, test := range map[string]struct {
-		nodes []client.NodeStatus
+		nodes []admin.NodeStatus
 		level int
 		want  string
 	}{
-		"done":                   {[]client.NodeStatus{now, now}, machine.Level, "finished"},
-		"to be finished":         {[]client.NodeStatus{now, now}, before.Level, "ready"},
-		"half way":               {[]client.NodeStatus{now, before}, before.Level, "waiting"},
-		"not begun":              {[]client.NodeStatus{before, before}, before.Level, "waiting"},
-		"half way, on one level": {[]client.NodeStatus{now, node("v0.9.1", machine.Level)}, machine.Level, "waiting"},
-		"a node is down":         {[]client.NodeStatus{now, {}}, machine.Level, "waiting"},
+		"done":                   {[]admin.NodeStatus{now, now}, machine.Level, "finished"},
+		"to be finished":         {[]admin.NodeStatus{now, now}, before.Level, "ready"},
+		"half way":               {[]admin.NodeStatus{now, before}, before.Level, "waiting"},
+		"not begun":              {[]admin.NodeStatus{before, before}, before.Level, "waiting"},
+		"half way, on one level": {[]admin.NodeStatus{now, node("v0.9.1", machine.Level)}, machine.Level, "waiting"},
+		"a node is down":         {[]admin.NodeStatus{now, {}}, machine.Level, "waiting"},
 	} {
-		s := &client.Status{Nodes: test.nodes, Groups: []client.GroupStatus{{Level: test.level}}}
+		s := &admin.Status{Nodes: test.nodes, Groups: []admin.GroupStatus{{Level: test.level}}}
 		if got := UpgradeOf(s).Strict().State; got != test.want {
 			t.Errorf("%s: the state is %s", name, got)
 		}
@@ -44,7 +44,7 @@ func TestReleasesAreShownByNumber(t *testing.T) {
 		"v0.6.0-dev.20270104143222-30cb4848325b":   "v0.6.0",
 		"v0.3.0-dev":                               "v0.3.0-dev",
 	} {
-		s := &client.Status{Nodes: []client.NodeStatus{{Node: "n1", State: "ok", Version: says}}}
+		s := &admin.Status{Nodes: []admin.NodeStatus{{Node: "n1", State: "ok", Version: says}}}
 		got := [2]string{UpgradeOf(s).Nodes[0].Version, api.StatusOf(s).Nodes[0].Version}
 		if got != [2]string{want, want} {
 			t.Errorf("%s is shown as %v", says, got)

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker"
-	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/backup/destination"
 	"github.com/sealmq/sealmq/internal/backup/destination/s3test"
@@ -60,12 +59,12 @@ func newBucketSite(t *testing.T) *bucketSite {
 	inBucket.Store(true)
 	s.Offsite = addresses[""]
 	Try(admin.New(s.Admin).InitBackups(t.Context(), s.Offsite, nil)).In(t)
-	Try(admin.New(s.Admin).ScheduleBackups(t.Context(), client.BackupSchedule{Every: 10 * time.Second})).In(t)
+	Try(admin.New(s.Admin).ScheduleBackups(t.Context(), admin.BackupSchedule{Every: 10 * time.Second})).In(t)
 	time.Sleep(35 * time.Second)
 	return s
 }
 
-func (s *bucketSite) readStatus() *client.Backups {
+func (s *bucketSite) readStatus() *admin.Backups {
 	return Try(admin.New(s.Admin).Backups(s.T.Context())).In(s.T)
 }
 

@@ -6,7 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/backup/destination"
 	"github.com/sealmq/sealmq/internal/sys/files"
@@ -43,7 +42,7 @@ func testBackupThatFillsTheDestinationLeavesNothing(t *testing.T) {
 	}
 	s.OnPut.Store(&full)
 	s.Send("box", 0, 10, 1000)
-	_, err := admin.New(s.Admin).CreateBackup(t.Context(), client.BackupOptions{})
+	_, err := admin.New(s.Admin).CreateBackup(t.Context(), admin.BackupOptions{})
 	if err == nil || !strings.Contains(err.Error(), "add space to") || count() != before {
 		t.Errorf("%d files have become %d: %v", before, count(), err)
 	}

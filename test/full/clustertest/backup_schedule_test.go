@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/destination"
@@ -17,7 +16,7 @@ func TestWaitingMailKeepsManifestsShort(t *testing.T) {
 		const backups = 40
 		s := NewSite(t, 1, 1)
 		s.Create("box")
-		Try(admin.New(s.Admin).ScheduleBackups(t.Context(), client.BackupSchedule{Every: time.Second})).In(t)
+		Try(admin.New(s.Admin).ScheduleBackups(t.Context(), admin.BackupSchedule{Every: time.Second})).In(t)
 		for i := range backups {
 			s.Send("box", i, i+1, 1000)
 			time.Sleep(1200 * time.Millisecond)
@@ -38,7 +37,7 @@ func TestScheduleOutlastsPrunesAndTheLossOfEachNode(t *testing.T) {
 		s.Create("waiting")
 		store := Try(destination.Open(s.Offsite)).In(t)
 		defer store.Close()
-		Try(admin.New(s.Admin).ScheduleBackups(ctx, client.BackupSchedule{Every: time.Second})).In(t)
+		Try(admin.New(s.Admin).ScheduleBackups(ctx, admin.BackupSchedule{Every: time.Second})).In(t)
 		for i, node := range s.Up() {
 			s.Kill(node)
 			s.Send("waiting", i, i+1, 1000)
@@ -54,7 +53,7 @@ func TestScheduleOutlastsPrunesAndTheLossOfEachNode(t *testing.T) {
 				t.Error("nothing was pruned")
 			}
 		}
-		Try(admin.New(s.Admin).ScheduleBackups(ctx, client.BackupSchedule{})).In(t)
+		Try(admin.New(s.Admin).ScheduleBackups(ctx, admin.BackupSchedule{})).In(t)
 		Eventually(t, "the last backup", func() bool {
 			return Try(admin.New(s.Admin).Backups(ctx)).In(t).Run.Node == ""
 		})
@@ -78,7 +77,7 @@ func TestScheduleChecksAnIncompleteCopyAtOnce(t *testing.T) {
 			}
 		}
 		Try(admin.New(s.Admin).InitBackups(ctx, s.Offsite, nil)).In(t)
-		Try(admin.New(s.Admin).ScheduleBackups(ctx, client.BackupSchedule{Every: time.Second})).In(t)
+		Try(admin.New(s.Admin).ScheduleBackups(ctx, admin.BackupSchedule{Every: time.Second})).In(t)
 		time.Sleep(3 * time.Second)
 		next, _ := s.Lose()
 		next.Has("box", 0, 3)

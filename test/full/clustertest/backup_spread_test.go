@@ -215,7 +215,7 @@ func testBackupWhenItsSourcesFail(t *testing.T) {
 	batch.AddMailbox(&storage.Mailbox{Number: 1 << 40, Name: "odd row"})
 	at, _, millis, err := stores.Applied(group)
 	Check(t, errors.Join(err, batch.Commit(&storage.Marks{Applied: at, TimeMillis: millis}, nil), batch.Close()))
-	isWhole(Try(admin.New(f.Admin).CreateBackup(ctx, client.BackupOptions{})).Err)
+	isWhole(Try(admin.New(f.Admin).CreateBackup(ctx, admin.BackupOptions{})).Err)
 	f.hasLogged("no other node confirmed that it has the same state as node %s", source)
 	Eventually(t, "the end of the faulty node", func() (ended bool) {
 		_, ended = f.ended.LoadAndDelete(source)

@@ -12,7 +12,6 @@ import (
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/broker/node"
-	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/destination"
@@ -77,7 +76,7 @@ func testNoBackupWithoutAWitness(t *testing.T) {
 	s.Create("box")
 	s.BackUp()
 	s.Node("n2").AddOddRow(t.Fatal)
-	_, err := admin.New(s.Admin).CreateBackup(t.Context(), client.BackupOptions{})
+	_, err := admin.New(s.Admin).CreateBackup(t.Context(), admin.BackupOptions{})
 	if err == nil || !strings.Contains(err.Error(), "no other node confirmed") || s.Newest().Backup.List.Number != 1 {
 		t.Errorf("nodes differ: %v", err)
 	}
@@ -100,7 +99,7 @@ func testDestinationThatStallsOrFails(t *testing.T) {
 
 	fail := func(context.Context, string, string) error { return errors.New("no space\nleft") }
 	s.OnPut.Store(&fail)
-	if err := Try(admin.New(s.Admin).CreateBackup(t.Context(), client.BackupOptions{})).Err; err == nil ||
+	if err := Try(admin.New(s.Admin).CreateBackup(t.Context(), admin.BackupOptions{})).Err; err == nil ||
 		!strings.Contains(Try(admin.New(s.Admin).Status(t.Context())).In(t).Backups.Failure, "no space left") {
 		t.Errorf("a full destination: %v", err)
 	}
@@ -125,8 +124,8 @@ func testBackupKeepsToItsRate(t *testing.T) {
 	s.Create("box")
 	s.Send("box", 0, 30, 10_000)
 	began, total := time.Now(), int64(0)
-	Try(admin.New(s.Admin).CreateBackup(t.Context(), client.BackupOptions{
-		Rate: 100_000, Progress: func(r client.BackupRun) { total = max(total, r.Total) },
+	Try(admin.New(s.Admin).CreateBackup(t.Context(), admin.BackupOptions{
+		Rate: 100_000, Progress: func(r admin.BackupRun) { total = max(total, r.Total) },
 	})).In(t)
 	if took := time.Since(began); took < 2500*time.Millisecond || total < 300_000 {
 		t.Errorf("%d bytes were announced, and took %v", total, took)
@@ -172,7 +171,7 @@ func testDestinationLearnsNothing(t *testing.T) {
 	}
 
 	_, _, err = admin.New(s.Admin).EnsureGrant(ctx,
-		client.GrantSpec{Subject: "deputy", Actions: "admin,stat", Resource: ">"})
+		admin.GrantSpec{Subject: "deputy", Actions: "admin,stat", Resource: ">"})
 	Check(t, err)
 	deputy := s.Connect("deputy", pki.Service)
 	if Try(admin.New(deputy).CancelBackup(ctx)).Err == nil ||

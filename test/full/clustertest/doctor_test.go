@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker"
-	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/files"
@@ -49,7 +48,7 @@ func testDoctorOddNode(t *testing.T) {
 	o.Members[0].Peer = p.Node("n1").OperatorAddress().String()
 	defer Try(broker.Open(t.Context(), o)).In(t).Close()
 	s := p.Finds(`settings_differ cluster.members: "n1=[^,]* on n3; n1=`, "link_down n3.*to n1")
-	if s.Health == client.HealthOK || s.CanLose != 0 {
+	if s.Health == admin.HealthOK || s.CanLose != 0 {
 		t.Errorf("without a link, the cluster is %s and can lose %d", s.Health, s.CanLose)
 	}
 }
@@ -168,7 +167,7 @@ func testDoctorNodeThatIsStuck(t *testing.T) {
 	for i := range 10_001 { // an entry each
 		s.Send("box", i, i+1, 1)
 	}
-	if got := s.Finds("node_behind " + node + ".*of group 1.*do not stop another node"); got.Health == client.HealthOK {
+	if got := s.Finds("node_behind " + node + ".*of group 1.*do not stop another node"); got.Health == admin.HealthOK {
 		t.Error("the cluster is OK")
 	}
 }
@@ -241,7 +240,7 @@ func testDoctorDiskThatHangs(t *testing.T) {
 	func() {
 		defer hang[hung].Shut()()
 		p.Send("box", 0, 1, 1)
-		if s := p.Finds("disk_stalled "+hung, "no_node_to_spare"); s.Health != client.HealthDegraded {
+		if s := p.Finds("disk_stalled "+hung, "no_node_to_spare"); s.Health != admin.HealthDegraded {
 			t.Errorf("the cluster is %s", s.Health)
 		}
 		p.Probes(hung, "/readyz?for=connections", 503, "disk")
@@ -270,9 +269,9 @@ func testForcedNodeCountsWhileItVotes(t *testing.T) {
 	f.launch(forced)
 	for led, began := 0, time.Now(); led < 100; time.Sleep(20 * time.Millisecond) {
 		s := Try(f.ops.Status(ctx)).In(t)
-		leaderless := func(g client.GroupStatus) bool { return g.Leader == "" || g.Leader == dead }
+		leaderless := func(g admin.GroupStatus) bool { return g.Leader == "" || g.Leader == dead }
 		if !slices.ContainsFunc(s.Groups, leaderless) {
-			if led++; s.Health == client.HealthNoQuorum && led > 5 {
+			if led++; s.Health == admin.HealthNoQuorum && led > 5 {
 				t.Fatalf("all groups have a leader, and the status is %+v", s)
 			}
 		} else if time.Since(began) > Patience {

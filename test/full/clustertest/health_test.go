@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker"
-	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/manage/ca"
@@ -60,12 +59,12 @@ func testLostVotersDegrade(t *testing.T) {
 	f.down("n3")
 	Eventually(t, "n3 to count as dead", func() bool { return f.ops.ForceOutNode(ctx, "n3") == nil })
 	f.reaches("n1 n2")
-	becomes(client.HealthDegraded, 1)
+	becomes(admin.HealthDegraded, 1)
 	Check(t, f.ops.AcceptVoters(ctx, 2))
-	becomes(client.HealthOK, 0)
+	becomes(admin.HealthOK, 0)
 	Check(t, f.ops.AcceptVoters(ctx, 3))
-	becomes(client.HealthDegraded, 1)
+	becomes(admin.HealthDegraded, 1)
 	f.add("n4")
 	f.reaches("n1 n2 n4")
-	becomes(client.HealthOK, 0)
+	becomes(admin.HealthOK, 0)
 }

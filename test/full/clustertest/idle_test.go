@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker"
-	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/sys/files"
@@ -72,7 +71,7 @@ func testNodeIsIdleBesideBackups(t *testing.T) {
 	s.Create("box")
 	s.Send("box", 0, 400, 10_000)
 	s.Consume("box", 400)
-	Try(operator.ScheduleBackups(t.Context(), client.BackupSchedule{Every: time.Second})).In(t)
+	Try(operator.ScheduleBackups(t.Context(), admin.BackupSchedule{Every: time.Second})).In(t)
 	time.Sleep(25 * time.Second)
 	Eventually(t, "a short journal", func() bool { return s.Keeps(t, "n1", 0) })
 }

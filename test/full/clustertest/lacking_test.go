@@ -266,7 +266,7 @@ func (l *lacking) operatorCommands() {
 	const unsigned = `mailboxes_in_trouble unsigned: "3 mailbox`
 	const expected = `no_kit|no_backups|no_schedule|memory_high|disk_slow|mailbox_check key_unsigned|` + unsigned
 	const nothingElse = `^((` + expected + `).*\n)*$`
-	if s := l.Finds("no_kit", unsigned, nothingElse); !s.Upgraded() || s.Health != client.HealthOK || s.CanLose != 1 {
+	if s := l.Finds("no_kit", unsigned, nothingElse); !s.Upgraded() || s.Health != admin.HealthOK || s.CanLose != 1 {
 		t.Errorf("the status is %+v", s)
 	}
 }

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker"
-	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/destination"
@@ -21,7 +20,7 @@ import (
 const everyGroup = ^storage.GroupSet(0)
 
 // missBackup leaves only n3 of a site, which was down during the backup that it returns. That may be the first.
-func missBackup(t *testing.T, isFirst bool) (laggingSurvivor, client.Backup) {
+func missBackup(t *testing.T, isFirst bool) (laggingSurvivor, admin.Backup) {
 	s := laggingSurvivor{Site: NewSite(t, 3, 2)}
 	s.Create("orders")
 	if !isFirst {
@@ -38,7 +37,7 @@ func missBackup(t *testing.T, isFirst bool) (laggingSurvivor, client.Backup) {
 // awaitNewerBackups waits until the cluster reports exactly some backups as newer.
 func awaitNewerBackups(s *Site, numbers ...uint64) []admin.NewerBackup {
 	s.T.Helper()
-	var b *client.Backups
+	var b *admin.Backups
 	Eventually(s.T, "the comparison", func() bool {
 		b = Try(admin.New(s.Admin).Backups(s.T.Context())).In(s.T)
 		return b.Uncompared == "" &&
@@ -190,7 +189,7 @@ func TestNewerBackupBehindPartialOnes(t *testing.T) {
 		f.resume(left)
 		time.Sleep(10 * time.Second)
 		for range 2 {
-			Try(f.ops.CreatePartialBackup(t.Context(), []int{1}, client.BackupOptions{})).In(t)
+			Try(f.ops.CreatePartialBackup(t.Context(), []int{1}, admin.BackupOptions{})).In(t)
 		}
 		time.Sleep(5 * time.Second)
 		Check(t, f.Stop(left)) // That writes the number of the newest backup to its stores.

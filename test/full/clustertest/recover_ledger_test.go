@@ -28,7 +28,7 @@ func newLaggingSurvivor(t *testing.T) laggingSurvivor {
 	ctx, s := t.Context(), laggingSurvivor{Site: NewSite(t, 3, 2)}
 	s.thief = s.Connect("thief", pki.Service)
 	_, _, err := admin.New(s.Admin).EnsureGrant(ctx,
-		client.GrantSpec{Subject: "thief", Actions: "send", Resource: "kept"})
+		admin.GrantSpec{Subject: "thief", Actions: "send", Resource: "kept"})
 	Check(t, err)
 	s.Create("erased", "kept")
 	s.Send("erased", 0, 3, 0)

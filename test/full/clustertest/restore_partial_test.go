@@ -29,8 +29,8 @@ func testLostGroupCostsNoOtherMail(t *testing.T, quorum bool) {
 		gone, healthy = healthy, gone
 	}
 	lost, survivors := f.holders(uint16(gone)), f.holders(uint16(healthy))
-	backUp := func(group int) Got[*client.Backups] {
-		return Try(f.ops.CreatePartialBackup(ctx, []int{group}, client.BackupOptions{}))
+	backUp := func(group int) Got[*admin.Backups] {
+		return Try(f.ops.CreatePartialBackup(ctx, []int{group}, admin.BackupOptions{}))
 	}
 	whole := f.BackUp()
 	Try(admin.New(f.Admin).EraseMailbox(ctx, erased[gone-1])).In(t)
@@ -58,7 +58,7 @@ func testLostGroupCostsNoOtherMail(t *testing.T, quorum bool) {
 	if _, err := ops.ExplainMailbox(ctx, f.Admin, boxes[gone-1]); err == nil {
 		t.Error("a mailbox of the lost group was explained")
 	}
-	if _, err := admin.New(f.Admin).CreateBackup(ctx, client.BackupOptions{}); err == nil {
+	if _, err := admin.New(f.Admin).CreateBackup(ctx, admin.BackupOptions{}); err == nil {
 		t.Fatal("an ordinary backup has left out a group")
 	}
 	backUp(gone).In(t)

@@ -29,7 +29,7 @@ func testRestoreUndoesNoErasureBlockOrRemoval(t *testing.T) {
 	s.Create("erased", "deleted")
 	erased := Try(s.Owner.ShowMailbox(ctx, "erased")).In(t)
 	grant, _, err := admin.New(s.Admin).EnsureGrant(ctx,
-		client.GrantSpec{Subject: "eve", Actions: "send", Resource: ">"})
+		admin.GrantSpec{Subject: "eve", Actions: "send", Resource: ">"})
 	Check(t, err)
 	_, _, err = admin.New(s.Admin).Block(ctx, "pardoned")
 	Check(t, errors.Join(err, Try(admin.New(s.Admin).Unblock(ctx, "pardoned")).Err))
@@ -42,7 +42,7 @@ func testRestoreUndoesNoErasureBlockOrRemoval(t *testing.T) {
 
 	next, result := s.Lose()
 	blocks := Try(client.Collect(admin.New(next.Admin).Blocks(ctx))).In(t)
-	grants := Try(client.Collect(admin.New(next.Admin).Grants(ctx, client.GrantFilter{Subject: "eve"}))).In(t)
+	grants := Try(client.Collect(admin.New(next.Admin).Grants(ctx, admin.GrantFilter{Subject: "eve"}))).In(t)
 	if len(blocks) != 1 || blocks[0].Principal != "eve" || len(grants) > 0 {
 		t.Errorf("blocks %v, or a grant is back", blocks)
 	}

@@ -99,7 +99,7 @@ func TestRetention(t *testing.T) {
 	})
 
 	run("only the owner retains more", func(t *testing.T, s *Site, b LargeBox) {
-		spec := client.GrantSpec{Subject: "manager", Actions: "manage", Resource: ">"}
+		spec := admin.GrantSpec{Subject: "manager", Actions: "manage", Resource: ">"}
 		_, _, err := admin.New(s.Admin).EnsureGrant(t.Context(), spec)
 		Check(t, err)
 		manager := s.Connect("manager", pki.Service)

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker"
-	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/pki"
@@ -58,12 +57,12 @@ func TestRestoreOfARestoredCluster(t *testing.T) { Simulate(t, testRestoreOfARes
 
 func testRestoreOfARestoredCluster(t *testing.T) {
 	s, ctx := NewSite(t, 1, 1, func(o *broker.Options) { o.Zone, o.Peer.Advertise = "west", "mq:1" }), t.Context()
-	schedule := client.BackupSchedule{Every: time.Hour, Rate: 1e9}
+	schedule := admin.BackupSchedule{Every: time.Hour, Rate: 1e9}
 	Try(admin.New(s.Admin).ScheduleBackups(ctx, schedule)).In(t)
 	first := s.BackUp()
 	next, _ := s.Lose()
 	b := Try(admin.New(next.Admin).NoteDone(ctx, "peer.advertise")).In(t)
-	if b.Schedule != (client.BackupSchedule{}) || !b.Next.IsZero() || b.Signer != "" || b.Failure != "" {
+	if b.Schedule != (admin.BackupSchedule{}) || !b.Next.IsZero() || b.Signer != "" || b.Failure != "" {
 		t.Errorf("without a destination: %+v", b)
 	}
 	next.Offsite = TempDir(t)

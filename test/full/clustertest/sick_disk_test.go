@@ -39,7 +39,7 @@ func newSickSite(t *testing.T, nodes int, changes ...func(*broker.Options)) sick
 	return s
 }
 
-func (s sickSite) status() *client.Status {
+func (s sickSite) status() *admin.Status {
 	return Try(admin.New(s.Admin).Status(s.T.Context())).In(s.T)
 }
 
@@ -62,7 +62,7 @@ func TestClientsLeaveALeaderWhoseDiskHangs(t *testing.T) {
 			// The node leads nothing now, which would make it the first choice for a backup.
 			ctx, cancel = context.WithTimeout(t.Context(), 8*time.Second)
 			defer cancel()
-			Try(admin.New(s.Admin).CreateBackup(ctx, client.BackupOptions{})).In(t)
+			Try(admin.New(s.Admin).CreateBackup(ctx, admin.BackupOptions{})).In(t)
 		}()
 		Eventually(t, "the node to lead again", func() bool { return s.status().Groups[1].Leader == hung })
 		s.Send("box", 2, 3, 1)
@@ -105,12 +105,12 @@ func TestLeaderWithASlowDiskHandsOver(t *testing.T) {
 		s.slow[slow].Store(true)
 		time.Sleep(time.Minute)
 		status := s.Finds("disk_slow " + slow + ".*other nodes")
-		if status.Groups[1].Leader == slow || status.Health != client.HealthDegraded || !status.OnlySlowDisks ||
+		if status.Groups[1].Leader == slow || status.Health != admin.HealthDegraded || !status.OnlySlowDisks ||
 			status.CanLose != 1 || s.Node(slow).Metric("sealmq_disk_slow", "") != 1 {
 			t.Fatalf("a minute after the disk of %s became slow: %+v", slow, status)
 		}
 		s.slow[slow].Store(false)
-		Eventually(t, "the disk to recover", func() bool { return s.status().Health == client.HealthOK })
+		Eventually(t, "the disk to recover", func() bool { return s.status().Health == admin.HealthOK })
 		time.Sleep(10 * time.Second)
 		if s.status().Groups[1].Term != status.Groups[1].Term {
 			t.Error("the leader has changed before the end of the probation")
@@ -129,8 +129,8 @@ func TestNothingMovesIfAllDisksAreSlow(t *testing.T) {
 		}
 		s.Send("box", 0, 20, 1)
 		time.Sleep(30 * time.Second)
-		sameTerm := func(a, b client.GroupStatus) bool { return a.Term == b.Term }
-		if now := s.status(); now.Health != client.HealthOK || !slices.EqualFunc(before.Groups, now.Groups, sameTerm) {
+		sameTerm := func(a, b admin.GroupStatus) bool { return a.Term == b.Term }
+		if now := s.status(); now.Health != admin.HealthOK || !slices.EqualFunc(before.Groups, now.Groups, sameTerm) {
 			t.Errorf("the status was %+v, and is %+v", before, now)
 		}
 	})

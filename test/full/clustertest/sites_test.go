@@ -50,7 +50,7 @@ func testThreeSites(t *testing.T, roundTrip time.Duration) {
 		network.Isolate(network.Host(s.Nodes[lost].Peer.Address)) // Nobody is told that its connections have ended.
 		s.Kill(lost)
 		jobs.awaitJobs(t, jobs.confirmed.Load()+5)
-		reason := Try(admin.New(s.Admin).CreateBackup(t.Context(), client.BackupOptions{})).In(t).Inexact
+		reason := Try(admin.New(s.Admin).CreateBackup(t.Context(), admin.BackupOptions{})).In(t).Inexact
 		if reason != "" {
 			t.Errorf("without %s, the backup is inexact: %s", lost, reason)
 		}

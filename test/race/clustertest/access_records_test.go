@@ -19,7 +19,7 @@ import (
 )
 
 // accessChain returns the access records of a group, and fails the test if they are not a hash chain.
-func accessChain(s *Site, group uint16) []client.AuditEvent {
+func accessChain(s *Site, group uint16) []admin.AuditEvent {
 	s.T.Helper()
 	page := Try(admin.New(s.Admin).AccessRecords(s.T.Context(), group, 0, time.Time{})).In(s.T)
 	var head [32]byte
@@ -48,7 +48,7 @@ func (w *accessWatcher) gained(want ...string) {
 	var all []string
 	for group := range uint16(Try(admin.New(w.Admin).MailGroups(w.T.Context())).In(w.T)) {
 		for _, e := range accessChain(w.Site, group+1) {
-			if _, seqs, _ := strings.Cut(e.Detail, "seqs="); e.Mailbox == client.AuditName(w.mailbox) {
+			if _, seqs, _ := strings.Cut(e.Detail, "seqs="); e.Mailbox == admin.AuditName(w.mailbox) {
 				all = append(all, strings.TrimSuffix(fmt.Sprintf("%s %s by %s", e.Act, seqs, e.By), " by "+SiteOwner))
 			}
 		}

@@ -4,7 +4,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	. "github.com/sealmq/sealmq/test/fixture"
 )
@@ -30,11 +29,11 @@ func testBackupGoesOnWhenNodesFail(t *testing.T) {
 	}
 	Check(t, s.Start(runner))
 
-	Try(admin.New(s.Admin).ScheduleBackups(t.Context(), client.BackupSchedule{Every: time.Second})).In(t)
+	Try(admin.New(s.Admin).ScheduleBackups(t.Context(), admin.BackupSchedule{Every: time.Second})).In(t)
 	s.Kill(s.LeaderOf(t, 0))
 	s.Consume("box", 30)
 	since := time.Now()
-	var last client.Backup
+	var last admin.Backup
 	Eventually(t, "a backup by the schedule", func() bool {
 		last = Try(admin.New(s.Admin).Backups(t.Context())).In(t).Newest
 		return last.Time.After(since)

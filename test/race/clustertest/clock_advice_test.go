@@ -37,7 +37,7 @@ func testExplainNamesAClockHold(t *testing.T) {
 	w.Create("box")
 	w.Restart(0, w.Names...)
 	w.AwaitStep()
-	w.AwaitStatus("the hold", func(s *client.Status) bool { return s.Stores() && s.TimeHeld >= time.Hour })
+	w.AwaitStatus("the hold", func(s *admin.Status) bool { return s.Stores() && s.TimeHeld >= time.Hour })
 	requireNoHold("without delayed messages")
 	Try(w.Owner.Send(ctx, "box", []byte("tomorrow"), client.After(24*time.Hour))).In(t)
 	requireNoHold("with a message that is not due anyway")

@@ -63,7 +63,7 @@ func testOutageIsConfirmed(t *testing.T) {
 	Try(w.Owner.Send(ctx, "box", []byte("later"), client.After(30*time.Minute))).In(t)
 	w.Restart(0, w.Names...)
 	w.AwaitStep()
-	w.AwaitStatus("the hold", func(s *client.Status) bool { return s.Stores() && s.TimeHeld >= time.Hour })
+	w.AwaitStatus("the hold", func(s *admin.Status) bool { return s.Stores() && s.TimeHeld >= time.Hour })
 	Try(w.Owner.Send(ctx, "box", []byte("now"))).In(t)
 	Try(w.Owner.Receive(ctx, "box", client.Lease(time.Second), client.Wait(Patience))).In(t)
 	w.AwaitMessage("box", "now") // a lease that was given during the hold runs out

@@ -6,7 +6,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/broker/machine"
-	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/manage/doctor"
 	. "github.com/sealmq/sealmq/test/fixture"
 )
@@ -28,7 +28,7 @@ func testDoctorFullDiskAndLostNodes(t *testing.T) {
 	p.Probes("n2", "/readyz?for=typo", 400, "for=connections")
 	Check(t, p.Stop("n1"))
 	Check(t, p.Start("n1")) // on the full disk
-	Eventually(t, "the status full", func() bool { return p.Finds("disk_full n1").Health == client.HealthFull })
+	Eventually(t, "the status full", func() bool { return p.Finds("disk_full n1").Health == admin.HealthFull })
 	p.Taken.Store(0)
 	p.Finds(NothingFound)
 	p.Probes("n2", "/readyz", 200, "ok")

@@ -15,7 +15,7 @@ import (
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/broker/server"
-	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/atrest"
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/raftlog/journal"
@@ -151,12 +151,12 @@ func testEraseMailbox(t *testing.T) {
 }
 
 func checkCertificate(t *testing.T, all []*wire.ErasureStatement, roots *x509.CertPool) {
-	verify := func(roots *x509.CertPool, payloads ...[]byte) (*client.Erasure, error) {
+	verify := func(roots *x509.CertPool, payloads ...[]byte) (*admin.Erasure, error) {
 		var text []byte
 		for _, p := range payloads {
 			text = append(text, pem.EncodeToMemory(&pem.Block{Type: "SEALMQ ERASURE STATEMENT V1", Bytes: p})...)
 		}
-		return client.VerifyErasure(text, roots)
+		return admin.VerifyErasure(text, roots)
 	}
 	var payloads [][]byte
 	for i, s := range all {

@@ -49,7 +49,7 @@ func testHistoryOutlastsAnOutage(t *testing.T) {
 	s.Kill(lost...)
 	killed := time.Now()
 	time.Sleep(30 * time.Second)
-	if h, _ := readHistory(s, ""); h.Periods[len(h.Periods)-1].Health != client.HealthNoQuorum {
+	if h, _ := readHistory(s, ""); h.Periods[len(h.Periods)-1].Health != admin.HealthNoQuorum {
 		t.Errorf("during the outage, the periods are %v", h.Periods)
 	}
 	Check(t, s.Start(lost...))
@@ -76,7 +76,7 @@ func testHistoryOutlastsAnOutage(t *testing.T) {
 		t.Errorf("the coverage is %s during the outage, and %s after it", during.Coverage, last.Coverage)
 	}
 	if h.Periods[0].Health != admin.HealthUnknown || !slices.ContainsFunc(h.Periods, func(p admin.HealthPeriod) bool {
-		return p.Health == client.HealthNoQuorum && p.From.Sub(killed).Abs() < 5*time.Second &&
+		return p.Health == admin.HealthNoQuorum && p.From.Sub(killed).Abs() < 5*time.Second &&
 			p.Until.Sub(killed) > 25*time.Second
 	}) {
 		t.Errorf("the nodes were killed at %v, and the periods are %v", killed, h.Periods)

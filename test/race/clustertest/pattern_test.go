@@ -83,7 +83,7 @@ func TestReceivingByPattern(t *testing.T) {
 	})
 	run("ABadMailboxStopsNoOther", func(t *testing.T, s *Site) {
 		bad := s.Filled("mixed", 1)
-		spec := client.GrantSpec{Subject: "guest", Actions: "manage,receive,ack", Resource: "mixed.>"}
+		spec := admin.GrantSpec{Subject: "guest", Actions: "manage,receive,ack", Resource: "mixed.>"}
 		_, _, err := admin.New(s.Admin).EnsureGrant(t.Context(), spec)
 		Check(t, err)
 		guest := s.Connect("guest", pki.Service)

@@ -59,7 +59,7 @@ func testPurge(t *testing.T) {
 	Try(0, leased.Ack(ctx)).Fails(t, client.CodeLeaseLost)
 	b.Drain() // No piece is left.
 	events := Try(admin.New(s.Admin).AuditLog(ctx, 0, time.Time{})).In(t).Events
-	if !slices.ContainsFunc(events, func(e client.AuditEvent) bool {
+	if !slices.ContainsFunc(events, func(e admin.AuditEvent) bool {
 		return e.Act == audit.MailboxPurge && e.By == SiteOwner && e.Count == 1 &&
 			strings.HasPrefix(e.Detail, "states=dead ")
 	}) {

@@ -74,7 +74,7 @@ func (r *run) connect(name string) error {
 	if err != nil {
 		return err
 	}
-	grant := client.GrantSpec{Subject: name, Actions: "manage", Resource: "news.>"}
+	grant := admin.GrantSpec{Subject: name, Actions: "manage", Resource: "news.>"}
 	if name == publisher {
 		grant.Actions = "send"
 	}

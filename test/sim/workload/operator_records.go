@@ -7,7 +7,6 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/test/sim/world"
 	"github.com/sealmq/sealmq/wire"
@@ -44,7 +43,7 @@ func (r *receptions) take() (all []reception) {
 // chain in each group. A restore rolls the records back, so it skips the deliveries from before one.
 func (t *turn) verifyAccess() {
 	due := t.receptions.take()
-	var records []client.AuditEvent
+	var records []admin.AuditEvent
 	var dropped uint64
 	if !t.repeat("reading the access records", func(ctx context.Context) error {
 		groups, err := t.admin().MailGroups(ctx)
@@ -63,8 +62,8 @@ func (t *turn) verifyAccess() {
 		if r.incarnation != incarnation {
 			continue
 		}
-		name := client.AuditName(r.mailbox)
-		if !slices.ContainsFunc(records, func(e client.AuditEvent) bool {
+		name := admin.AuditName(r.mailbox)
+		if !slices.ContainsFunc(records, func(e admin.AuditEvent) bool {
 			return e.Act == "receive" && e.Mailbox == name && covers(e.Detail, r.seq-wire.SeqBase(incarnation))
 		}) {
 			t.world.Failf("no access record has attempt %d of %s %d", r.attempt, r.mailbox, r.seq)

@@ -86,7 +86,7 @@ func newGrantAdd(a *cli.App) *cobra.Command {
 				}
 				ctx, cancel := a.Request(ctx)
 				defer cancel()
-				spec := client.GrantSpec{Subject: args[0], Actions: args[1], Resource: args[2]}
+				spec := admin.GrantSpec{Subject: args[0], Actions: args[1], Resource: args[2]}
 				if cmd.Flags().Changed("rate") || cmd.Flags().Changed("bytes") {
 					spec.Limits = &limits
 				}
@@ -178,7 +178,7 @@ func newGrantList(a *cli.App) *cobra.Command {
 		Use: "ls", Short: "List grants", Args: cobra.NoArgs,
 		Example: `  sealmq grant ls --mailbox orders   # who has which permissions on it`,
 		RunE: a.Run(func(ctx context.Context, c *client.Client, _ []string) error {
-			grants, err := client.Collect(admin.New(c).Grants(ctx, client.GrantFilter{Subject: subject}))
+			grants, err := client.Collect(admin.New(c).Grants(ctx, admin.GrantFilter{Subject: subject}))
 			if err != nil {
 				return err
 			}
@@ -205,7 +205,7 @@ func newGrantList(a *cli.App) *cobra.Command {
 }
 
 // appliesTo reports whether a grant gives anybody a permission on a mailbox.
-func appliesTo(g client.Grant, mailbox string) bool {
+func appliesTo(g admin.Grant, mailbox string) bool {
 	if g.Resource == wire.OwnName {
 		return wire.Matches(g.Subject, mailbox) || wire.LiesBelow(mailbox, g.Subject)
 	}
@@ -216,7 +216,7 @@ func newGrantRemove(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use: "rm ID", Short: "Revoke a grant", Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			id, err := client.ParseGrantID(args[0])
+			id, err := admin.ParseGrantID(args[0])
 			if err != nil {
 				return fail.Usage("%v", err)
 			}
@@ -244,7 +244,7 @@ To change the limits, add the grant again with all the limits that it should hav
 --rate none on its own removes both limits.`
 
 // parseLimits parses the flags of `grant add`.
-func parseLimits(rate, bytes string) (l client.GrantLimits, err error) {
+func parseLimits(rate, bytes string) (l admin.GrantLimits, err error) {
 	if l.Messages, err = access.ParseRate(rate); err != nil {
 		return l, fail.Usage("--rate %v", err)
 	}

@@ -53,7 +53,7 @@ func NewCommand(a *cli.App, finish *cobra.Command) *cobra.Command {
 
 // backupRequest returns a command that makes one request, and prints how backups stand after it.
 func backupRequest(
-	a *cli.App, use, short string, ask func(*admin.Client, context.Context) (*client.Backups, error),
+	a *cli.App, use, short string, ask func(*admin.Client, context.Context) (*admin.Backups, error),
 ) *cobra.Command {
 	return &cobra.Command{
 		Use: use, Short: short, Args: cobra.NoArgs,
@@ -80,7 +80,7 @@ With --strict, the exit code is 11 in any other state.`
 func newStatus(a *cli.App) *cobra.Command {
 	var strict, ok bool
 	c := backupRequest(a, "status", "Show the status of backups",
-		func(c *admin.Client, ctx context.Context) (*client.Backups, error) {
+		func(c *admin.Client, ctx context.Context) (*admin.Backups, error) {
 			b, err := c.Backups(ctx)
 			ok = err == nil && len(doctor.Backups(b, time.Now())) == 0
 			return b, err
@@ -118,7 +118,7 @@ func newInit(a *cli.App) *cobra.Command {
 	var scheduled bool
 	c := backupRequest(a, "init --to DESTINATION --recipient A --recipient B",
 		"Configure the backup destination and recipients",
-		func(c *admin.Client, ctx context.Context) (*client.Backups, error) {
+		func(c *admin.Client, ctx context.Context) (*admin.Backups, error) {
 			b, err := Init(ctx, c, to, recipients)
 			scheduled = err == nil && b.Schedule.Every > 0
 			return b, err
@@ -148,7 +148,7 @@ func newInit(a *cli.App) *cobra.Command {
 }
 
 // Init sets the destination of the backups. Without recipients, it keeps those that the cluster has.
-func Init(ctx context.Context, c *admin.Client, to string, recipients []string) (*client.Backups, error) {
+func Init(ctx context.Context, c *admin.Client, to string, recipients []string) (*admin.Backups, error) {
 	if len(recipients) == 0 {
 		if b, err := c.Backups(ctx); err != nil {
 			return nil, err
@@ -176,7 +176,7 @@ takes these groups from an earlier backup and all others from the cluster, so th
 restore loses no message of the others. Stop the senders first.`
 
 func newCreate(a *cli.App) *cobra.Command {
-	var o client.BackupOptions
+	var o admin.BackupOptions
 	var rate string
 	var lost []int
 	c := &cobra.Command{
@@ -198,16 +198,16 @@ func newCreate(a *cli.App) *cobra.Command {
 }
 
 // Create waits for a new backup, and calls show with the result. lost has the mail groups that have no copy left.
-func Create(ctx context.Context, a *cli.App, c *client.Client, o client.BackupOptions, lost []int,
+func Create(ctx context.Context, a *cli.App, c *client.Client, o admin.BackupOptions, lost []int,
 	show func(api.Document) error) (err error) {
 	began, shown := time.Now(), time.Time{}
-	o.Progress = func(run client.BackupRun) {
+	o.Progress = func(run admin.BackupRun) {
 		if time.Since(shown) >= progressEvery {
 			shown = time.Now()
 			a.Out.Step("%s: %s", run.Node, api.ProgressText(run.Done, run.Total, time.Since(run.Started)))
 		}
 	}
-	var b *client.Backups
+	var b *admin.Backups
 	if len(lost) > 0 {
 		b, err = admin.New(c).CreatePartialBackup(ctx, lost, o)
 	} else {
@@ -304,7 +304,7 @@ func newDismiss(a *cli.App) *cobra.Command {
 }
 
 // dismissWarnings dismisses the named warnings, unless one of them does not exist.
-func dismissWarnings(ctx context.Context, c *admin.Client, b *client.Backups, names []string) (err error) {
+func dismissWarnings(ctx context.Context, c *admin.Client, b *admin.Backups, names []string) (err error) {
 	var settings []string
 	for _, name := range names {
 		switch {

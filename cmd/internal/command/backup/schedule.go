@@ -31,7 +31,7 @@ const advisedThin = 5 * time.Minute
 type scheduler struct {
 	*cli.App
 	every, rate string
-	wanted      client.BackupSchedule
+	wanted      admin.BackupSchedule
 }
 
 func newSchedule(a *cli.App) *cobra.Command {
@@ -77,7 +77,7 @@ func (s *scheduler) run(ctx context.Context, c *client.Client, _ []string) error
 	return err
 }
 
-func (s *scheduler) changeSchedule(ctx context.Context, c *client.Client) (*client.Backups, error) {
+func (s *scheduler) changeSchedule(ctx context.Context, c *client.Client) (*admin.Backups, error) {
 	b, err := admin.New(c).Backups(ctx)
 	if err != nil || s.every == "" && s.rate == "" {
 		return b, err

@@ -76,11 +76,11 @@ func newKeyRotate(a *cli.App) *cobra.Command {
 }
 
 // keyRequest is a method of the client that nodes answer with their keys.
-type keyRequest func(*admin.Client, context.Context, ...string) ([]client.NodeKeys, error)
+type keyRequest func(*admin.Client, context.Context, ...string) ([]admin.NodeKeys, error)
 
 // showKeys makes a request and prints the answers. Each request has --timeout, but the wait has no limit.
 func showKeys(ctx context.Context, a *cli.App, first keyRequest, nodes []string, wait bool) error {
-	var all []client.NodeKeys
+	var all []admin.NodeKeys
 	err := a.Poll(ctx, func(ctx context.Context, c *client.Client) (done bool, err error) {
 		if all == nil {
 			all, err = first(admin.New(c), ctx, nodes...)

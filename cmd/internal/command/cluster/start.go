@@ -44,13 +44,13 @@ func newClusterStart(a *cli.App) *cobra.Command {
 			return err
 		}
 		if !started {
-			hasQuorum := func(health string) bool { return health != client.HealthNoQuorum }
+			hasQuorum := func(health string) bool { return health != admin.HealthNoQuorum }
 			if err := awaitHealth(cmd.Context(), a, hasQuorum); err != nil {
 				return fail.Advise(err, runningHint)
 			}
 			return a.Out.Document(api.DoneOf("already started", file.Name))
 		}
-		isOK := func(health string) bool { return health == client.HealthOK }
+		isOK := func(health string) bool { return health == admin.HealthOK }
 		if err := awaitHealth(cmd.Context(), a, isOK); err != nil {
 			return fail.Advise(err, "the nodes were started. To see what they wait for, run: sealmq doctor")
 		}

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/cmd/internal/command/backup"
 	stored "github.com/sealmq/sealmq/internal/backup"
@@ -21,7 +20,7 @@ import (
 const defaultEvery = 5 * time.Minute
 
 // chooseDestination returns where the backups are to go, or "" if nothing says so.
-func (f *finisher) chooseDestination(b *client.Backups) string {
+func (f *finisher) chooseDestination(b *admin.Backups) string {
 	to := cmp.Or(f.destination, b.Destination)
 	if to == "" && f.kit.Former != nil {
 		to = f.kit.Former.Destination
@@ -30,12 +29,12 @@ func (f *finisher) chooseDestination(b *client.Backups) string {
 }
 
 // needsInit reports whether the cluster lacks the destination that it is to have.
-func (f *finisher) needsInit(b *client.Backups) bool {
+func (f *finisher) needsInit(b *admin.Backups) bool {
 	return b.Signer == "" || f.chooseDestination(b) != destination.Shown(b.Destination)
 }
 
 // needsSchedule reports whether backups lack a schedule, and the operator has not dismissed that.
-func needsSchedule(b *client.Backups) bool {
+func needsSchedule(b *admin.Backups) bool {
 	return b.Schedule.Every == 0 && (b.Newest.Time.IsZero() || slices.Contains(b.ToDo, stored.UnfinishedBackups))
 }
 
@@ -67,7 +66,7 @@ func (f *finisher) inspectBackups(ctx context.Context) (api.FinishStep, error) {
 
 // setUpBackups does what is missing of "backup init", "backup schedule" and "backup create".
 func (f *finisher) setUpBackups(ctx context.Context) error {
-	b, err := ask(ctx, f, func(c *admin.Client, ctx context.Context) (*client.Backups, error) {
+	b, err := ask(ctx, f, func(c *admin.Client, ctx context.Context) (*admin.Backups, error) {
 		b, err := c.CurrentBackups(ctx)
 		if err == nil && f.needsInit(b) {
 			b, err = backup.Init(ctx, c, f.chooseDestination(b), nil)
@@ -79,14 +78,14 @@ func (f *finisher) setUpBackups(ctx context.Context) error {
 			f.Out.Say("%s", note)
 		}
 		if needsSchedule(b) {
-			return c.ScheduleBackups(ctx, client.BackupSchedule{Every: defaultEvery, Rate: b.Schedule.Rate})
+			return c.ScheduleBackups(ctx, admin.BackupSchedule{Every: defaultEvery, Rate: b.Schedule.Rate})
 		}
 		return b, nil
 	})
 	if err != nil || !b.Newest.Time.IsZero() {
 		return err
 	}
-	return backup.Create(ctx, f.App, f.client, client.BackupOptions{}, nil, func(api.Document) error { return nil })
+	return backup.Create(ctx, f.App, f.client, admin.BackupOptions{}, nil, func(api.Document) error { return nil })
 }
 
 // newKitStep returns the step that does "backup drill" and "backup kit".

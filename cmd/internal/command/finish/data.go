@@ -10,7 +10,6 @@ import (
 	"strings"
 
 	"github.com/sealmq/sealmq/broker"
-	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/shell"
@@ -45,7 +44,7 @@ func (f *finisher) findDataCopies(ctx context.Context) (copies dataCopies, err e
 	}
 	for _, n := range nodes {
 		dir := filepath.Join(nodesDir, n.Name(), "data")
-		answers := func(s client.NodeStatus) bool { return s.Node == n.Name() && s.Info != nil }
+		answers := func(s admin.NodeStatus) bool { return s.Node == n.Name() && s.Info != nil }
 		switch {
 		case !exists(dir) && !exists(dir+deletingSuffix):
 		case wasUsed[n.Name()] || broker.InUse(dir):

@@ -17,7 +17,7 @@ func ask[T any](ctx context.Context, f *finisher, request func(*admin.Client, co
 }
 
 // askStatus returns the cluster's status, with the state of the backups that a quorum has confirmed.
-func (f *finisher) askStatus(ctx context.Context) (*client.Status, error) {
+func (f *finisher) askStatus(ctx context.Context) (*admin.Status, error) {
 	b, err := ask(ctx, f, (*admin.Client).CurrentBackups)
 	if err != nil {
 		return nil, err
@@ -29,8 +29,8 @@ func (f *finisher) askStatus(ctx context.Context) (*client.Status, error) {
 	return now, err
 }
 
-func (f *finisher) askBlocks(ctx context.Context) ([]client.Block, error) {
-	return ask(ctx, f, func(c *admin.Client, ctx context.Context) ([]client.Block, error) {
+func (f *finisher) askBlocks(ctx context.Context) ([]admin.Block, error) {
+	return ask(ctx, f, func(c *admin.Client, ctx context.Context) ([]admin.Block, error) {
 		return client.Collect(c.Blocks(ctx))
 	})
 }

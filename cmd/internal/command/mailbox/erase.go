@@ -109,13 +109,13 @@ func (e *erasure) checkOut() error {
 }
 
 func (e *erasure) show(ctx context.Context, name string) error {
-	var signed *client.Erasure
+	var signed *admin.Erasure
 	err := e.Poll(ctx, func(ctx context.Context, c *client.Client) (done bool, err error) {
 		if signed, err = admin.New(c).Erasure(ctx, name, e.id); err != nil {
 			return false, err
 		}
 		e.id = signed.ID
-		done = !e.wait || !slices.ContainsFunc(signed.Nodes, func(n client.NodeErasure) bool {
+		done = !e.wait || !slices.ContainsFunc(signed.Nodes, func(n admin.NodeErasure) bool {
 			return !n.Erased && !n.Removed
 		})
 		if !done {
@@ -123,7 +123,7 @@ func (e *erasure) show(ctx context.Context, name string) error {
 		}
 		return done, nil
 	})
-	if err == nil && e.wait && slices.ContainsFunc(signed.Nodes, func(n client.NodeErasure) bool { return n.Removed }) {
+	if err == nil && e.wait && slices.ContainsFunc(signed.Nodes, func(n admin.NodeErasure) bool { return n.Removed }) {
 		return cmp.Or[error](e.Out.Document(api.ErasureOf(signed)), &fail.Error{
 			Exit: fail.ExitPartial, Code: "partial", Message: "a node that was forced out cannot confirm the erasure",
 			Hint: "destroy its disk, run sealmq node rm NODE --destroyed, and then: sealmq erasure show " + name,
@@ -202,7 +202,7 @@ func newErasureVerify(a *cli.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			signed, err := client.VerifyErasure(text, authorities)
+			signed, err := admin.VerifyErasure(text, authorities)
 			if errors.As(err, new(x509.UnknownAuthorityError)) {
 				return fail.Advise(err,
 					"if the cluster's CAs have been replaced since then, specify the old CA with --ca")
