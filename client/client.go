@@ -110,22 +110,10 @@ type Client struct {
 // link is embedded under this name so that the field is not exported.
 type link = transport.Link
 
-// ConnectOption is an option of [Connect].
-//
-// Deprecated: Set fields of [Options].
-type ConnectOption func(*Client)
-
-// GiveUpRefused makes calls fail early if no cluster is running.
-//
-// Deprecated: Set [Options.GiveUpRefused].
-func GiveUpRefused(after time.Duration) ConnectOption {
-	return func(c *Client) { c.opts.GiveUpRefused = max(after, 1) }
-}
-
 // Connect connects to a cluster and returns as soon as one node responds. It retries until ctx is done, or for 30 s if
 // ctx has no deadline. Set [Options.Lazy] to return without waiting, or [Options.GiveUpRefused] to fail sooner when the
 // cluster is down. ctx does not limit the lifetime of the client.
-func Connect(ctx context.Context, opts Options, more ...ConnectOption) (*Client, error) {
+func Connect(ctx context.Context, opts Options) (*Client, error) {
 	if ctx == nil {
 		return nil, errs.NoContext()
 	}
@@ -142,11 +130,6 @@ func Connect(ctx context.Context, opts Options, more ...ConnectOption) (*Client,
 		opts: opts, log: opts.Logger, accepted: newAcceptedSessions(), rig: rigOf(&opts),
 		receiver: newID(), boxes: map[string]*mailbox{}, settlers: map[settleLane]*settler{},
 		suspects: suspects{isolating: make(chan struct{}, 1)},
-	}
-	for _, option := range more {
-		if option != nil {
-			option(c)
-		}
 	}
 	c.directory = newDirectory(c)
 	c.initIdentity()

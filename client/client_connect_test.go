@@ -414,26 +414,6 @@ func TestConnectingSaysThatNobodyIsThere(t *testing.T) {
 	})
 }
 
-// A subscription reports that it has lost the cluster.
-func TestSubscriptionTellsOfAnOutage(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f := newFake(t, 1)
-		_, bob := pair(t, f)
-		var told []error
-		stop := subscribe(t, bob, doNothing, OnError(func(err error) { told = append(told, err) }))
-		time.Sleep(time.Second)
-		f.setDown("n1", true)
-		time.Sleep(15 * time.Second)
-		f.setDown("n1", false)
-		if err := stop(); err != nil {
-			t.Error(err)
-		}
-		if len(told) == 0 {
-			t.Error("nobody was told of 15 seconds without a node")
-		}
-	})
-}
-
 // A node that has no room for more handshakes closes new connections. Its clients must not come back at once.
 func TestCrowdedNodeIsDialledRarely(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -235,7 +235,7 @@ func TestListsAskForPagesAsTheLoopRuns(t *testing.T) {
 
 // Settings are sent in the order of their numbers, and the last value of each counts.
 func TestSettingsInOrder(t *testing.T) {
-	got := settinglist.Ordered([]Setting{PauseSetting(true, false), LifeSetting(1), FailuresSetting(3),
+	got := settinglist.Ordered([]Setting{PauseSetting(true, false), TTLSetting(1), FailuresSetting(3),
 		PauseSetting(false, true)})
 	want := []Setting{
 		{Setting: wire.SettingLife, Value: 1}, {Setting: wire.SettingFailures, Value: 3},

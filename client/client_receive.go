@@ -129,7 +129,7 @@ func (c *Client) takePull(kind pullKind) *patternPull {
 	p.window.size.bytes = max(kind.bytes, wire.SealedBytes)
 	p.feed = feed{
 		c: c, first: wire.PatternSubscribe{Pattern: kind.pattern, Receiver: newID(), LeaseMillis: kind.lease},
-		expired: kind.expired, large: kind.large, sink: p, onError: func(error) {}, pulls: true,
+		expired: kind.expired, large: kind.large, sink: p, pulls: true,
 		mu: &p.mu, window: &p.window, atOnce: wire.BatchItems,
 	}
 	if kind.perKey > 1 {
@@ -435,35 +435,6 @@ func (c *Client) settleHandles(ctx context.Context, what verdict, handles []stri
 	return v.wait(ctx)
 }
 
-// AckHandles acknowledges messages by their handles. It returns a result for each, in the same order.
-//
-// Deprecated: Use [Client.Handles].
-func (c *Client) AckHandles(ctx context.Context, handles ...string) []Result {
-	return handleResults(handles, c.Handles(handles...).Ack(ctx))
-}
-
-// NackHandles nacks messages by their handles. It returns a result for each, in the same order.
-//
-// Deprecated: Use [Client.Handles].
-func (c *Client) NackHandles(ctx context.Context, opts []NackOption, handles ...string) []Result {
-	return handleResults(handles, c.Handles(handles...).Nack(ctx, opts...))
-}
-
-// ExtendHandles extends leases by their handles. It returns a result for each, in the same order.
-//
-// Deprecated: Use [Client.Handles].
-func (c *Client) ExtendHandles(ctx context.Context, d time.Duration, handles ...string) []Result {
-	return handleResults(handles, c.Handles(handles...).Extend(ctx, d))
-}
-
-func handleResults(handles []string, errs []error) []Result {
-	results := make([]Result, len(handles))
-	for i, err := range errs {
-		results[i] = Result{Name: handles[i], Err: err}
-	}
-	return results
-}
-
 // queueVerdict queues a verdict for sending. It does not block.
 func (c *Client) queueVerdict(key settleKey, op settleOp) {
 	if key.verdict.shortened {
@@ -500,12 +471,11 @@ func (c *Client) queueVerdict(key settleKey, op settleOp) {
 	}
 }
 
-// reportDeadLetter logs that a message became a dead letter, emits an [EventDead], and returns that event's error. m
+// reportDeadLetter logs that a message became a dead letter, and emits an [EventDead]. m
 // and cause may be nil.
-func (c *Client) reportDeadLetter(mailbox string, seq uint64, m *Message, cause error) error {
+func (c *Client) reportDeadLetter(mailbox string, seq uint64, m *Message, cause error) {
 	e := errs.New(CodeDead, cause, "message %d was moved to the dead-letter queue", seq)
 	e.Hint = "To redeliver it, run: sealmq dead requeue MAILBOX NUMBER"
 	c.log.Error("a message was moved to the dead-letter queue", "seq", seq)
 	c.emit(Event{Kind: EventDead, Mailbox: mailbox, Message: m, Err: e})
-	return e
 }

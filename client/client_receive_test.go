@@ -26,6 +26,16 @@ func pair(t *testing.T, f *fakeCluster) (alice, bob *Client) {
 	return alice, bob
 }
 
+// watchedPair is like pair, and also returns the errors that bob's events have reported so far.
+func watchedPair(t *testing.T, f *fakeCluster) (alice, bob *Client, told func() []error) {
+	t.Helper()
+	o := f.options(t, "bob")
+	told = collectErrors(&o)
+	alice, bob = f.client(t, "alice"), connect(t, o)
+	mustCreate(t, bob, "box")
+	return alice, bob, told
+}
+
 func mustSend(t *testing.T, c *Client, mailbox string, bodies ...string) {
 	t.Helper()
 	for _, body := range bodies {
@@ -242,7 +252,7 @@ func TestSettling(t *testing.T) {
 			ms[0].Ack(ctx), // again, although it is settled
 			ms[1].Nack(ctx),
 			ms[2].Nack(ctx, Delay(time.Minute)),
-			ms[3].Nack(ctx, Reject(9)),
+			ms[3].Nack(ctx, Fail(9)),
 			ms[4].Nack(ctx, Release()),
 			ms[5].Extend(ctx, time.Minute),
 		} {
@@ -287,10 +297,10 @@ func TestAckIsRetried(t *testing.T) {
 			t.Fatal(err)
 		}
 		f.onRequest(nth(wire.TypeAck, 1, what))
-		results := bob.AckHandles(context.Background(), ms[0].Handle(), ms[1].Handle(), ms[2].Handle())
-		for _, r := range results {
-			if r.Err != nil {
-				t.Errorf("%v", r.Err)
+		results := bob.Handles(ms[0].Handle(), ms[1].Handle(), ms[2].Handle()).Ack(context.Background())
+		for _, err := range results {
+			if err != nil {
+				t.Error(err)
 			}
 		}
 		if m, _ := bob.ShowMailbox(context.Background(), "box"); m.Ready+m.Leased != 0 {
@@ -353,26 +363,26 @@ func TestHandles(t *testing.T) {
 	}
 	// Another process of the same principal.
 	other := connect(t, f.optionsFor("bob", bob.opts.Identity, bob.opts.KeyStore))
-	if r := other.ExtendHandles(ctx, time.Minute, ms[0].Handle()); r[0].Err != nil {
-		t.Error(r[0].Err)
+	if r := other.Handles(ms[0].Handle()).Extend(ctx, time.Minute); r[0] != nil {
+		t.Error(r[0])
 	}
-	if r := other.NackHandles(ctx, []NackOption{Release()}, ms[1].Handle()); r[0].Err != nil {
-		t.Error(r[0].Err)
+	if r := other.Handles(ms[1].Handle()).Nack(ctx, Release()); r[0] != nil {
+		t.Error(r[0])
 	}
 	h, _ := ParseHandle(ms[2].Handle())
 	h.Incarnation++
-	r := other.AckHandles(ctx, ms[0].Handle(), ms[1].Handle(), "h1.nonsense", wire.EncodeHandle(h))
+	r := other.Handles(ms[0].Handle(), ms[1].Handle(), "h1.nonsense", wire.EncodeHandle(h)).Ack(ctx)
 	want := []Code{"", CodeLeaseLost, CodeBadRequest, CodeLeaseLost}
 	for i := range r {
-		if got := asErrorOrNil(r[i].Err); got != nil && got.Code != want[i] || got == nil && want[i] != "" {
-			t.Errorf("handle %d: %v, want %q", i, r[i].Err, want[i])
+		if got := asErrorOrNil(r[i]); got != nil && got.Code != want[i] || got == nil && want[i] != "" {
+			t.Errorf("handle %d: %v, want %q", i, r[i], want[i])
 		}
 	}
-	if r := other.AckHandles(ctx); len(r) != 0 {
+	if r := other.Handles().Ack(ctx); len(r) != 0 {
 		t.Error("results without handles")
 	}
-	if r := alice.AckHandles(ctx, ms[2].Handle()); !errs.Is(r[0].Err, CodeLeaseLost) {
-		t.Errorf("another principal acked: %v", r[0].Err)
+	if r := alice.Handles(ms[2].Handle()).Ack(ctx); !errs.Is(r[0], CodeLeaseLost) {
+		t.Errorf("another principal acked: %v", r[0])
 	}
 }
 

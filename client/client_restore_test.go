@@ -198,12 +198,12 @@ func TestLeasesEndWithARestore(t *testing.T) {
 		if old.Handle() != handle {
 			t.Error("a handle of before passes for one of the restored cluster")
 		}
-		for _, err := range []error{old.Ack(t.Context()), bob.AckHandles(t.Context(), handle)[0].Err} {
+		for _, err := range []error{old.Ack(t.Context()), bob.Handles(handle).Ack(t.Context())[0]} {
 			if !errs.Is(err, CodeLeaseLost) {
 				t.Errorf("an ack of before: %v", err)
 			}
 		}
-		if err := idle.AckHandles(t.Context(), m.Handle())[0].Err; err != nil {
+		if err := idle.Handles(m.Handle()).Ack(t.Context())[0]; err != nil {
 			t.Errorf("a client that has not heard of the restore refuses a new handle: %v", err)
 		}
 	})

@@ -28,10 +28,7 @@ type Setting = wire.SettingValue
 // TTLSetting sets the mailbox's TTL, or retention period: the time after which a message expires, from 1 minute to
 // 400 days. Only the owner can set more than 14 days, because senders and receivers accept a longer TTL only with the
 // owner's signature.
-func TTLSetting(d time.Duration) Setting { return LifeSetting(d) }
-
-// LifeSetting is another name for [TTLSetting].
-func LifeSetting(d time.Duration) Setting { return millisSetting(wire.SettingLife, d) }
+func TTLSetting(d time.Duration) Setting { return millisSetting(wire.SettingLife, d) }
 
 // LeaseSetting sets the default lease (visibility timeout). A receiver can override it with [Lease].
 func LeaseSetting(d time.Duration) Setting { return millisSetting(wire.SettingLease, d) }

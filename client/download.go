@@ -121,7 +121,7 @@ func (d *download) fetchPiece(index uint32) (got fetchedPiece) {
 // the lease, which other messages share.
 func (d *download) keepLease() {
 	m, l := d.m, d.m.lease.Load()
-	for wait := l.deadline().Sub(m.c.now()) - l.duration()*2/3; ; wait = max(l.duration(), LeaseLeast) / 3 {
+	for wait := l.deadline().Sub(m.c.now()) - l.duration()*2/3; ; wait = max(l.duration(), MinLease) / 3 {
 		select {
 		case <-time.After(wait):
 		case <-d.ctx.Done():

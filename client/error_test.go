@@ -26,7 +26,8 @@ const testPatience = 2500 * time.Millisecond
 // impatient connects a service that does not wait for nodes that all refuse.
 func impatient(t *testing.T, o Options) *Client {
 	t.Helper()
-	c, err := Connect(t.Context(), o, GiveUpRefused(testPatience))
+	o.GiveUpRefused = testPatience
+	c, err := Connect(t.Context(), o)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -59,7 +60,9 @@ func TestGiveUpRefused(t *testing.T) {
 			do   func(context.Context) error
 		}{
 			{"connecting", func(ctx context.Context) error {
-				_, err := Connect(ctx, f.options(t, "carol"), GiveUpRefused(testPatience))
+				o := f.options(t, "carol")
+				o.GiveUpRefused = testPatience
+				_, err := Connect(ctx, o)
 				return err
 			}},
 			{"sending", func(ctx context.Context) error { _, err := alice.Send(ctx, "box", []byte("x")); return err }},
@@ -87,12 +90,14 @@ func TestGiveUpRefused(t *testing.T) {
 		// A call whose context ends first returns the same error.
 		ctx, stop := context.WithTimeout(t.Context(), time.Second)
 		defer stop()
-		if _, err := Connect(ctx, f.options(t, "carol"), GiveUpRefused(time.Minute)); !errs.Is(err, CodeUnreachable) {
+		carol := f.options(t, "carol")
+		carol.GiveUpRefused = time.Minute
+		if _, err := Connect(ctx, carol); !errs.Is(err, CodeUnreachable) {
 			t.Errorf("at the deadline: %v", err)
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		time.AfterFunc(time.Second, cancel)
-		_, err = Connect(ctx, f.options(t, "carol"), GiveUpRefused(time.Minute))
+		_, err = Connect(ctx, carol)
 		if !errors.Is(err, context.Canceled) {
 			t.Errorf("interrupted: %v", err)
 		}

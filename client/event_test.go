@@ -31,6 +31,25 @@ func watched(o *Options) (count func(EventKind) int) {
 	}
 }
 
+// collectErrors sets OnEvent, and returns a function that returns the errors of failures and dead letters so far.
+func collectErrors(o *Options) (told func() []error) {
+	var mu sync.Mutex
+	var all []error
+	o.OnEvent = func(e Event) {
+		mu.Lock()
+		defer mu.Unlock()
+		if e.Kind == EventError || e.Kind == EventDead {
+			all = append(all, e.Err)
+		}
+	}
+	return func() []error {
+		synctest.Wait()
+		mu.Lock()
+		defer mu.Unlock()
+		return slices.Clone(all)
+	}
+}
+
 // A client that does nothing notices an outage and its end, each once. An election is no outage.
 func TestHealthAndEventsFollowTheCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

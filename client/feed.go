@@ -48,7 +48,6 @@ type feed struct {
 	expired  bool
 	large    bool
 	sink     sink
-	onError  func(error)
 	reporter *reporter // may be nil
 	pulls    bool      // credit is only lent for messages that are there, and the client does not know what it holds
 
@@ -159,7 +158,6 @@ func (f *feed) reportError(what, mailbox string, err error) {
 	f.c.log.Warn(what, "error", pinstore.Nameless(err))
 	f.c.emit(Event{Kind: EventError, Mailbox: mailbox, Err: err})
 	f.reporter.reportFailure(what, nil, err)
-	f.onError(err)
 }
 
 // giveCredit deals out what the window has room for, once that is worth frames. The caller holds the lock.

@@ -3,6 +3,8 @@ package client
 import (
 	"context"
 	"fmt"
+	"log/slog"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -128,14 +130,16 @@ func TestClosingIsNoTroubleOfAPattern(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, bob := pair(t, newFake(t, 1))
 		bob.Close()
+		var log strings.Builder
+		bob.log = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
 		s, b := new(subscription), &member{inbox: inbox{name: "other"}}
-		f := &feed{
-			c: bob, ctx: t.Context(), mu: &s.mu, first: wire.PatternSubscribe{Pattern: ">"},
-			onError: func(err error) { t.Error(err) },
-		}
+		f := &feed{c: bob, ctx: t.Context(), mu: &s.mu, first: wire.PatternSubscribe{Pattern: ">"}}
 		f.renewKeys()
 		a := &patternStream{f: f, ctx: f.ctx, joining: []*member{b}, over: true}
 		a.members = map[[16]byte]*member{b.id: b}
 		a.joinNext()
+		if log.Len() > 0 {
+			t.Error(log.String())
+		}
 	})
 }

@@ -37,7 +37,7 @@ func (f *fakeCluster) rekeyed(t *testing.T, old *Client) *Client {
 
 func setTTL(t *testing.T, owner *Client, ttl time.Duration) {
 	t.Helper()
-	_, err := owner.SetMailbox(t.Context(), "box", LifeSetting(ttl))
+	_, err := owner.SetMailbox(t.Context(), "box", TTLSetting(ttl))
 	succeeds(t, err)
 }
 
@@ -102,7 +102,7 @@ func TestFormerKeyCannotLengthenATTL(t *testing.T) {
 
 		// The program's own word is enough.
 		_, err := bob.EnsureMailboxes(t.Context(),
-			MailboxSpec{Name: "box", Settings: []Setting{LifeSetting(400 * day)}})
+			MailboxSpec{Name: "box", Settings: []Setting{TTLSetting(400 * day)}})
 		succeeds(t, err)
 		f.wantTTL(t, 400*day, false)
 	})

@@ -42,7 +42,7 @@ type Message struct {
 	ContentType  string
 	ReplyTo      string
 	Correlation  []byte
-	TraceContext []byte
+	TraceContext []byte    // the trace field of the envelope, if the sender has set it; this client uses Headers instead
 	Headers      Headers   // nil if there are none
 	Expires      time.Time // the sealed expiry time, or earlier if the nodes report a shorter mailbox TTL
 
@@ -291,14 +291,8 @@ func (m *Message) checkUsable(ctx context.Context) error {
 
 // MinLease and MaxLease are the minimum and maximum lease, 1 s and 12 h. Other values are clamped to this range.
 const (
-	MinLease = LeaseLeast
-	MaxLease = LeaseMost
-)
-
-// LeaseLeast and LeaseMost are other names for [MinLease] and [MaxLease].
-const (
-	LeaseLeast = wire.LeaseMinMillis * time.Millisecond
-	LeaseMost  = wire.LeaseMaxMillis * time.Millisecond
+	MinLease = wire.LeaseMinMillis * time.Millisecond
+	MaxLease = wire.LeaseMaxMillis * time.Millisecond
 )
 
 // leaseMillis returns a lease as requests carry it.

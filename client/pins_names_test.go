@@ -135,7 +135,7 @@ func TestEveryAckPins(t *testing.T) {
 			"handle": func() {
 				handle, other := receiveBody(t, bob, "x").Handle(), f.restarted(t, bob)
 				other.usePins(openPins(t, path))
-				other.AckHandles(t.Context(), handle)
+				other.Handles(handle).Ack(t.Context())
 			},
 			"handler": func() {
 				ctx, stop := context.WithTimeout(t.Context(), time.Second)

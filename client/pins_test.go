@@ -258,23 +258,22 @@ func TestReceiverRefusesAChangedSender(t *testing.T) {
 func TestSubscriptionRefusesAChangedSender(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake(t, 1)
-		alice, bob := pair(t, f)
+		alice, bob, told := watchedPair(t, f)
 		bob.opts.Pins.Check("alice", key(9))
 		carol := f.client(t, "carol")
 		mustSend(t, alice, "box", "untrusted")
 		mustSend(t, carol, "box", "trusted")
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
-		var failures []error
 		var bodies []string
 		err := bob.Subscribe(ctx, "box", func(_ context.Context, m *Message) error {
 			bodies = append(bodies, string(m.Body))
 			return nil
-		}, OnError(func(err error) { failures = append(failures, err) }))
+		})
 		if err != nil || len(bodies) != 1 || bodies[0] != "trusted" {
 			t.Errorf("%v, %v", bodies, err)
 		}
-		if len(failures) != 1 || !errs.Is(failures[0], CodeKeyChanged) {
+		if failures := told(); len(failures) != 1 || !errs.Is(failures[0], CodeKeyChanged) {
 			t.Errorf("%v", failures)
 		}
 		if state, _, _ := f.state("box", 1); state != stateDelayed {

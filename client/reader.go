@@ -359,7 +359,7 @@ func refuseSender(err *Error, attempt int) *refusal {
 
 // doublingDelay returns refusedDelay, doubled for each earlier attempt, up to the longest delay.
 func doublingDelay(attempt int) time.Duration {
-	return min(refusedDelay<<min(max(attempt-1, 0), 10), DelayMost)
+	return min(refusedDelay<<min(max(attempt-1, 0), 10), MaxDelay)
 }
 
 // openLargeBody prepares m for reading its body from pieces, if it is a large message. It refuses a lone piece, and a

@@ -115,7 +115,6 @@ type subscribeOptions struct {
 	concurrency int
 	prefetch    credit // zero for a fair share
 	lease       time.Duration
-	onError     func(error)
 	expired     bool
 	large       bool
 	receipts    bool
@@ -197,15 +196,6 @@ func Observe(hooks Hooks) SubscribeOption {
 // first message has waited for wait. The defaults are 100 messages and 50 ms. The maximum size is 1,024.
 func Batch(size int, wait time.Duration) SubscribeOption {
 	return subscribeFunc(func(o *subscribeOptions) { o.batch, o.batchWait = min(max(size, 1), wire.BatchItems), wait })
-}
-
-// OnError calls f for every error that does not stop the subscription, such as a handler error, a refused message, a
-// lost lease, a dead letter ([CodeDead]) or an outage. f is called concurrently and must not block.
-//
-// Deprecated: Use [Options.OnEvent], which reports the same errors for all subscriptions, with the mailbox and the
-// message.
-func OnError(f func(error)) SubscribeOption {
-	return subscribeFunc(func(o *subscribeOptions) { o.onError = f })
 }
 
 // atOnce returns how many messages the handlers can have at one time.

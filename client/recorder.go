@@ -96,7 +96,7 @@ func (r *recorder) reply(to *Message, body []byte, opts []SendOption) (Sent, err
 	o := p.options()
 	m := &Message{
 		ID: newID(), Mailbox: to.ReplyTo, Body: bytes.Clone(body), ContentType: o.contentType, ReplyTo: o.replyTo,
-		Correlation: o.correlation, TraceContext: o.trace, Headers: o.headers, Priority: o.priority,
+		Correlation: o.correlation, Headers: o.headers, Priority: o.priority,
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -22,7 +22,7 @@ type SendOption func(*Pending)
 type sendOptions struct {
 	// Inside the seal, where only the receiver can read them.
 	contentType, replyTo string
-	correlation, trace   []byte
+	correlation          []byte
 	replyKey             *[32]byte
 	headers              Headers
 	token                [16]byte
@@ -108,7 +108,7 @@ func (o *sendOptions) copyTo(m *envelope.Message, now time.Time) {
 	if o != nil {
 		m.ContentType, m.ReplyTo, m.ReplyKey = o.contentType, o.replyTo, o.replyKey
 		m.CompressedFrom, m.LargeBytes = o.compressedFrom, o.largeBytes
-		m.Correlation, m.TraceContext, m.Headers, m.InboxToken = o.correlation, o.trace, o.headers, o.token
+		m.Correlation, m.Headers, m.InboxToken = o.correlation, o.headers, o.token
 	}
 }
 
@@ -164,19 +164,11 @@ func Correlation(id []byte) SendOption {
 	return func(p *Pending) { p.options().correlation = bytes.Clone(id) }
 }
 
-// TraceContext passes a trace context to the receiver. It is encrypted, so only the receiver can read it. A W3C
-// traceparent also becomes the header of that name, if the message has room for it and no other.
-//
-// Deprecated: Use [Options.Propagate] or [Header], unless the receivers are too old to support headers.
-func TraceContext(b []byte) SendOption {
-	return func(p *Pending) { p.options().trace = bytes.Clone(b) }
-}
-
 // TTL sets the time after which the message expires, counted from the send. The minimum is 1 minute, and nodes round up
 // to whole minutes. A message that has not been acknowledged by then is deleted and does not become a dead letter.
 //
 // If the mailbox's TTL is shorter, the mailbox's TTL applies and the client emits an [EventWarning]. See [Mailbox.TTL]
-// and [LifeSetting].
+// and [TTLSetting].
 func TTL(d time.Duration) SendOption {
 	return func(p *Pending) { p.options().life = max(d, 1) }
 }

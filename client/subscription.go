@@ -74,9 +74,7 @@ func (s *subscription) run(ctx context.Context) error {
 	s.handling, s.interrupt = context.WithCancel(ctx)
 	defer s.interrupt()
 	defer context.AfterFunc(s.c.ctx, s.interrupt)() // a closed client can acknowledge nothing
-	if s.opts.onError != nil {
-		defer s.c.transport.OnOutage(s.opts.onError)()
-	} else if s.c.opts.reporter != nil {
+	if s.c.opts.reporter != nil {
 		s.reporter = s.c.opts.reporter
 		defer s.c.transport.OnLostCluster(s.reporter.reportOutage)()
 	}
@@ -193,13 +191,6 @@ func (s *subscription) logAndReport(what string, in *incoming, m *Message, err e
 func (s *subscription) reportError(what, mailbox string, m *Message, err error) {
 	s.reporter.reportFailure(what, m, err)
 	s.c.emit(Event{Kind: EventError, Mailbox: mailbox, Message: m, Err: err})
-	s.onError(err)
-}
-
-func (s *subscription) onError(err error) {
-	if s.opts.onError != nil {
-		s.opts.onError(err)
-	}
 }
 
 // terminate ends the subscription with an error. Only the first error counts. No handler is called for another message.
@@ -222,7 +213,7 @@ func (s *subscription) keepFeed(ctx context.Context) error {
 	}
 	for ; ctx.Err() == nil; first.Resumes = true {
 		f := &feed{
-			c: s.c, first: first, expired: s.opts.expired, large: s.opts.large, sink: s, onError: s.onError,
+			c: s.c, first: first, expired: s.opts.expired, large: s.opts.large, sink: s,
 			mu: &s.mu, window: &s.window, atOnce: s.opts.atOnce(), reporter: s.reporter,
 		}
 		s.mu.Lock()

@@ -227,7 +227,7 @@ func (s *subscription) sendVerdict(in *incoming, l *lease, v verdict, cause erro
 	if cause != nil {
 		op.died = func() {
 			s.reporter.reportFailure("a message was moved to the dead-letter queue", in.message, CodeDead)
-			s.onError(s.c.reportDeadLetter(in.from.name, in.seq, in.message, cause))
+			s.c.reportDeadLetter(in.from.name, in.seq, in.message, cause)
 		}
 	}
 	s.c.queueVerdict(settleKey{l.mailbox, l.id, v}, op)

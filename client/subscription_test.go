@@ -95,11 +95,10 @@ func TestSubscribe(t *testing.T) {
 func TestHandlerResults(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake(t, 1)
-		alice, bob := pair(t, f)
+		alice, bob, told := watchedPair(t, f)
 		mustSend(t, alice, "box", "ok", "fail", "later", "mine", "release")
 		broken := errors.New("broken")
 		var tries atomic.Int32
-		var errs []error
 		stop := subscribe(t, bob, func(ctx context.Context, m *Message) error {
 			switch string(m.Body) {
 			case "fail":
@@ -114,7 +113,7 @@ func TestHandlerResults(t *testing.T) {
 				return m.Nack(ctx, Delay(time.Hour))
 			}
 			return nil
-		}, OnError(func(err error) { errs = append(errs, err) }))
+		})
 		time.Sleep(5 * time.Second)
 		if state, _, failures := f.state("box", 2); state != stateAcked || failures != 2 {
 			t.Errorf("the failing message: state %d, %d failures", state, failures)
@@ -132,6 +131,7 @@ func TestHandlerResults(t *testing.T) {
 		if err := stop(); err != nil {
 			t.Error(err)
 		}
+		errs := told()
 		if len(errs) != 3 || slices.ContainsFunc(errs, func(err error) bool { return !errors.Is(err, broken) }) {
 			t.Errorf("told of %v", errs)
 		}
@@ -190,8 +190,8 @@ func TestNackForAnError(t *testing.T) {
 		{broken, wire.NackReject, 3 * time.Second, 4 * time.Second},
 		{fmt.Errorf("handling: %w", broken), wire.NackReject, 3 * time.Second, 4 * time.Second},
 		{NackWith(broken), wire.NackReject, 3 * time.Second, 4 * time.Second},
-		{NackWith(broken, Reject(7)), wire.NackReject, 3 * time.Second, 4 * time.Second},
-		{NackWith(broken, Delay(time.Hour), Reject(7)), wire.NackReject, time.Hour, time.Hour},
+		{NackWith(broken, Fail(7)), wire.NackReject, 3 * time.Second, 4 * time.Second},
+		{NackWith(broken, Delay(time.Hour), Fail(7)), wire.NackReject, time.Hour, time.Hour},
 		{NackWith(broken, Delay(time.Minute)), wire.NackRetryAfter, time.Minute, time.Minute},
 		{NackWith(broken, Delay(0)), wire.NackRetryAfter, 0, 0},
 		{NackWith(broken, Release()), wire.NackRelease, 0, 0},
@@ -704,19 +704,18 @@ func TestPanicDoesNotEndOtherHandlers(t *testing.T) {
 	})
 }
 
-// OnError can distinguish a message that is dead from one that has failed once more.
+// Events distinguish a message that is dead from one that has failed once more.
 func TestDeathOfAMessageIsTold(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake(t, 1)
-		alice, bob := pair(t, f)
+		alice, bob, errorsSoFar := watchedPair(t, f)
 		mustSend(t, alice, "box", "poison")
-		var told []error
-		stop := subscribe(t, bob, func(context.Context, *Message) error { return errors.New("broken") },
-			OnError(func(err error) { told = append(told, err) }))
+		stop := subscribe(t, bob, func(context.Context, *Message) error { return errors.New("broken") })
 		time.Sleep(time.Hour)
 		if err := stop(); err != nil {
 			t.Error(err)
 		}
+		told := errorsSoFar()
 		if state, _, _ := f.state("box", 1); state != stateDead || len(told) == 0 {
 			t.Fatalf("state %d, told of %v", state, told)
 		}
@@ -732,7 +731,7 @@ func TestNackOptionsHaveNoOrder(t *testing.T) {
 	for _, tt := range []struct {
 		option NackOption
 		code   wire.NackCode
-	}{{Reject(7), wire.NackReject}, {Release(), wire.NackRelease}} {
+	}{{Fail(7), wire.NackReject}, {Release(), wire.NackRelease}} {
 		for _, err := range []error{
 			NackWith(broken, tt.option, Delay(time.Minute)), NackWith(broken, Delay(time.Minute), tt.option),
 		} {
@@ -747,17 +746,15 @@ func TestNackOptionsHaveNoOrder(t *testing.T) {
 func TestPuttingOffIsNoError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake(t, 1)
-		alice, bob := pair(t, f)
+		alice, bob, told := watchedPair(t, f)
 		mustSend(t, alice, "box", "later")
-		told := 0
-		stop := subscribe(t, bob, func(context.Context, *Message) error { return NackWith(nil, Delay(time.Minute)) },
-			OnError(func(error) { told++ }))
+		stop := subscribe(t, bob, func(context.Context, *Message) error { return NackWith(nil, Delay(time.Minute)) })
 		time.Sleep(time.Second)
 		if err := stop(); err != nil {
 			t.Error(err)
 		}
-		if state, _, failures := f.state("box", 1); state != stateDelayed || failures != 0 || told != 0 {
-			t.Errorf("state %d, %d failures, told %d times", state, failures, told)
+		if state, _, failures := f.state("box", 1); state != stateDelayed || failures != 0 || len(told()) != 0 {
+			t.Errorf("state %d, %d failures, told of %v", state, failures, told())
 		}
 	})
 	if v := panicOf(func() { _ = NackWith(nil).Error() }); v != nil {

@@ -102,21 +102,15 @@ func failureOf(err error) string {
 	return string(errs.As(err).Code)
 }
 
-// addTraceHeaders adds the headers of [Options.Propagate] to a message, and a traceparent that was given as
-// [TraceContext].
+// addTraceHeaders adds the headers of [Options.Propagate] to a message.
 func (c *Client) addTraceHeaders(ctx context.Context, p *Pending) {
-	if p.isPiece() {
+	if p.isPiece() || c.opts.Propagate == nil {
 		return
 	}
-	if c.opts.Propagate != nil {
-		automatic := Headers{}
-		c.opts.Propagate(ctx, automatic)
-		if len(automatic) > 0 {
-			tracecontext.AddHeaders(p.headers(), automatic)
-		}
-	}
-	if o := p.extra; o != nil && o.trace != nil {
-		o.headers = tracecontext.Parse(string(o.trace), "").AddTo(o.headers)
+	automatic := Headers{}
+	c.opts.Propagate(ctx, automatic)
+	if len(automatic) > 0 {
+		tracecontext.AddHeaders(p.headers(), automatic)
 	}
 }
 

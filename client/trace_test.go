@@ -20,8 +20,6 @@ func TestAutomaticTraceHeaders(t *testing.T) {
 				t.Errorf("got %q, want %q", got, want)
 			}
 		}
-		check(TraceContext([]byte(parent)), Headers{"traceparent": parent})
-		check(TraceContext([]byte{0, 255}), nil)
 		alice.opts.Propagate = func(_ context.Context, h Headers) { h["traceparent"], h["tracestate"] = parent, "a=1" }
 		check(Header("traceparent", "own"), Headers{"traceparent": "own"})
 		check(Header("x", strings.Repeat("x", 952)), Headers{"traceparent": parent})

@@ -20,7 +20,7 @@ type verdict struct {
 	alone       bool // with verdictExtend: see isolate
 	retake      bool // with verdictExtend: see Message.Retake
 	interrupted bool // with NackRetry: see Interrupted
-	shortened   bool // the delay that was asked for is above DelayMost
+	shortened   bool // the delay that was asked for is above MaxDelay
 	appCode     uint32
 	delayMillis uint32
 	leaseMillis uint32
@@ -109,10 +109,7 @@ type NackOption func(*verdict)
 
 // MaxDelay is the maximum redelivery delay for [Delay] and [NotNow]: 12 hours. It limits only the delay of a nack,
 // and does not apply to a message that is sent with [After].
-const MaxDelay = DelayMost
-
-// DelayMost is another name for [MaxDelay].
-const DelayMost = wire.NackDelayMillis * time.Millisecond
+const MaxDelay = wire.NackDelayMillis * time.Millisecond
 
 // Delay postpones the redelivery of a nacked message by d. It does not count as a failure unless it is combined with
 // [Fail]. A value above [MaxDelay] is reduced to MaxDelay and causes an [EventWarning].
@@ -122,7 +119,7 @@ func Delay(d time.Duration) NackOption {
 	return func(v *verdict) {
 		v.nack = cmp.Or(v.nack, wire.NackRetryAfter)
 		v.delayMillis = uint32(min(max(d.Milliseconds(), 0), wire.NackDelayMillis))
-		v.shortened = d > DelayMost
+		v.shortened = d > MaxDelay
 	}
 }
 
@@ -132,12 +129,6 @@ func Delay(d time.Duration) NackOption {
 func Fail(code uint32) NackOption {
 	return func(v *verdict) { v.nack, v.appCode = wire.NackReject, code }
 }
-
-// Reject counts the delivery as a failure, and the message is redelivered.
-//
-// Deprecated: Use [Fail], which is equivalent. To dead-letter a message, as rejecting does in other brokers, use
-// [Final].
-func Reject(code uint32) NackOption { return Fail(code) }
 
 // Final moves the message to the dead-letter queue immediately, with the reason "verdict". [Client.Requeue] moves it
 // back. While a cluster upgrade is unfinished, the cluster counts an ordinary failure instead and the nack returns

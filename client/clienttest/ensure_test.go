@@ -23,7 +23,7 @@ func TestEnsureMailboxes(t *testing.T) {
 	for i := range 20 {
 		specs = append(specs, client.MailboxSpec{Name: fmt.Sprint("billing.", i)})
 	}
-	long, lease := []client.Setting{client.LifeSetting(60 * 24 * time.Hour)}, client.LeaseSetting(time.Hour)
+	long, lease := []client.Setting{client.TTLSetting(60 * 24 * time.Hour)}, client.LeaseSetting(time.Hour)
 	specs[1].Policy, specs[2].Settings = envelope.PolicySigned, long
 	specs[3].Settings = []client.Setting{client.KeysSetting(false)}
 
@@ -69,7 +69,7 @@ func TestEnsureMailboxes(t *testing.T) {
 		specs[2], {Name: "new"}, {Name: "bare"}, {Name: "billing.4", Settings: []client.Setting{lease}},
 		{Name: "taken"}, {Name: "No Name"}, {Name: "billing.5", Settings: long, MustBeNew: true},
 		{Name: "billing.6", Policy: envelope.PolicySigned},
-		{Name: "short", Settings: []client.Setting{client.LifeSetting(time.Second)}},
+		{Name: "short", Settings: []client.Setting{client.TTLSetting(time.Second)}},
 	}...)
 	var got []string
 	for _, r := range results {

@@ -30,7 +30,7 @@ func TestMoveBetweenClusters(t *testing.T) {
 	testkit.NotInShortRace(t)
 	ctx, old, fresh := t.Context(), clienttest.Start(t), clienttest.Start(t)
 	owner := old.Client("billing")
-	sure(owner.CreateMailbox(ctx, "billing", client.Signed(), client.With(client.LifeSetting(60*24*time.Hour))))
+	sure(owner.CreateMailbox(ctx, "billing", client.Signed(), client.With(client.TTLSetting(60*24*time.Hour))))
 	var want [][]byte
 	for range 70 {
 		shop := old.Client("shop")

@@ -119,7 +119,7 @@ func unsignedService(t *testing.T, cluster *clienttest.Cluster, name string) (*c
 }
 
 func TestMailFromBeforeEnforcementStillOpens(t *testing.T) {
-	ann, _ := annAndSam(t, client.LifeSetting(longTTL), client.KeepSetting(longTTL))
+	ann, _ := annAndSam(t, client.TTLSetting(longTTL), client.KeepSetting(longTTL))
 	ctx, cluster := t.Context(), ann.cluster
 	old, key := unsignedService(t, cluster, "old")
 	for _, body := range []string{"pins old", "dies", "waits"} {

@@ -29,7 +29,7 @@ func (s *service) wantKeysFor(want time.Duration) {
 
 func TestOwnerWhoComesTwiceAYear(t *testing.T) {
 	const ttl = 200 * oneDay
-	ann, sam := enforcing(t, client.LifeSetting(ttl), client.KeysLastSetting(true))
+	ann, sam := enforcing(t, client.TTLSetting(ttl), client.KeysLastSetting(true))
 	ctx, cluster := t.Context(), ann.cluster
 	sure(ann.CreateMailbox(ctx, "usual", client.With(client.KeysLastSetting(false))))
 	for range 2 {
@@ -102,7 +102,7 @@ func TestKeysEndWithTheirExtension(t *testing.T) {
 	wantCode(t, err, client.CodeBadRequest)
 	_, err = ann.CreateMailbox(ctx, "short", client.With(client.KeysLastSetting(true)))
 	wantCode(t, err, client.CodeBadRequest)
-	sure(ann.SetMailbox(ctx, "box", client.LifeSetting(longTTL), client.KeysLastSetting(true)))
+	sure(ann.SetMailbox(ctx, "box", client.TTLSetting(longTTL), client.KeysLastSetting(true)))
 	sam.wantKeysFor(longTTL)
 	for _, on := range []bool{true, false} {
 		_, err = sam.SetMailbox(ctx, "box", client.KeysLastSetting(on))
@@ -111,7 +111,7 @@ func TestKeysEndWithTheirExtension(t *testing.T) {
 	sure(ann.SetMailbox(ctx, "box", client.KeysLastSetting(false)))
 	sam.wantKeysFor(30 * oneDay)
 	sure(ann.SetMailbox(ctx, "box", client.KeysLastSetting(true)))
-	sure(ann.SetMailbox(ctx, "box", client.LifeSetting(60*oneDay)))
+	sure(ann.SetMailbox(ctx, "box", client.TTLSetting(60*oneDay)))
 	sam.wantKeysFor(60 * oneDay)
 	ann.rekey()
 	sam.wantKeysFor(60 * oneDay)
@@ -145,7 +145,7 @@ func TestPortalThroughAYear(t *testing.T) {
 	specs := make([]client.MailboxSpec, patients)
 	for i := range specs {
 		specs[i] = client.MailboxSpec{Name: fmt.Sprint("portal.p", i), Settings: []client.Setting{
-			client.LifeSetting(400 * oneDay), client.KeysLastSetting(true),
+			client.TTLSetting(400 * oneDay), client.KeysLastSetting(true),
 		}}
 	}
 	sure(portal.EnsureMailboxes(ctx, specs...))

@@ -32,7 +32,7 @@ func TestHeldKeyThroughItsDeadlines(t *testing.T) { holdThroughDeadlines(t, wire
 func TestHeldMailboxThroughItsDeadlines(t *testing.T) { holdThroughDeadlines(t, wire.OrderStrict) }
 
 func holdThroughDeadlines(t *testing.T, order uint64) {
-	ann, sam := annAndSam(t, client.LifeSetting(2*oneDay), client.Setting{Setting: wire.SettingOrder, Value: order})
+	ann, sam := annAndSam(t, client.TTLSetting(2*oneDay), client.Setting{Setting: wire.SettingOrder, Value: order})
 	ctx, cluster, key := t.Context(), ann.cluster, client.OrderKey("k")
 	sam.send("create", key)
 	sam.send("pay", key)

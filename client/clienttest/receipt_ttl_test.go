@@ -12,7 +12,7 @@ func TestReceiptsFollowTheirMailbox(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, cluster *clienttest.Cluster) {
 		ctx := t.Context()
 		ann, sam := signingAnn(t, cluster)
-		long := []client.Setting{client.LifeSetting(200 * oneDay), client.KeysLastSetting(true)}
+		long := []client.Setting{client.TTLSetting(200 * oneDay), client.KeysLastSetting(true)}
 		sure(ann.SetMailbox(ctx, "box", long...))
 		sure(sam.SetMailbox(ctx, "receipts", long...))
 		sure(sam.CreateMailbox(ctx, "usual", client.With(client.KeysSetting(false)))) // A send does not renew these.

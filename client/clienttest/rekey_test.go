@@ -174,7 +174,7 @@ func givesTTL(owner, sender *service, want time.Duration) {
 func TestNewKeyKeepsALongTTL(t *testing.T) {
 	for name, change := range keyChanges {
 		t.Run(name, func(t *testing.T) {
-			ann, sam := annAndSam(t, client.LifeSetting(longTTL))
+			ann, sam := annAndSam(t, client.TTLSetting(longTTL))
 			sam.send("before")
 			ann.gets("before")
 			change(ann, sam)
@@ -186,7 +186,7 @@ func TestNewKeyKeepsALongTTL(t *testing.T) {
 
 func TestExportFromBeforeRekey(t *testing.T) {
 	testkit.NotInShortRace(t)
-	ann, sam := annAndSam(t, client.LifeSetting(longTTL))
+	ann, sam := annAndSam(t, client.TTLSetting(longTTL))
 	sam.send("archived")
 	export, old := ann.export(), ann.id()
 	former := ann.rekey()
@@ -261,7 +261,7 @@ func TestImportNeedsTheFormerKey(t *testing.T) {
 func TestRekeyBetweenTwoExports(t *testing.T) {
 	for _, firstImport := range []string{"before the rekey", "after it"} {
 		t.Run(firstImport, func(t *testing.T) {
-			ann, sam := annAndSam(t, client.LifeSetting(longTTL))
+			ann, sam := annAndSam(t, client.TTLSetting(longTTL))
 			sam.send("one")
 			first, old, fresh := ann.export(), ann.id(), startInMemory(t)
 			if firstImport == "before the rekey" {
@@ -358,12 +358,12 @@ func TestRunningReceiverAcceptsAnImportedFormerKey(t *testing.T) {
 }
 
 func TestShorterTTLRefusesNoFormerKey(t *testing.T) {
-	ann, sam := annAndSam(t, client.LifeSetting(longTTL))
+	ann, sam := annAndSam(t, client.TTLSetting(longTTL))
 	sam.send("reminder", client.After(20*oneDay))
 	sam.rekey()
 	sam.send("other")
 	ann.gets("other")
-	sure(ann.SetMailbox(t.Context(), "box", client.LifeSetting(0)))
+	sure(ann.SetMailbox(t.Context(), "box", client.TTLSetting(0)))
 	ann.cluster.Advance(21 * oneDay)
 	if m := ann.gets("reminder")[0]; m.Trust != client.TrustFormer {
 		t.Errorf("trust %q", m.Trust)
@@ -467,10 +467,10 @@ func TestWaitingMessagesOutliveANewKey(t *testing.T) {
 }
 
 func TestExpiresFollowsAShortTTLOfTheMailbox(t *testing.T) {
-	ann, sam := annAndSam(t, client.LifeSetting(oneDay))
+	ann, sam := annAndSam(t, client.TTLSetting(oneDay))
 	givesTTL(ann, sam, oneDay)
 	sam.send("earlier")
-	sure(ann.SetMailbox(t.Context(), "box", client.LifeSetting(2*time.Hour)))
+	sure(ann.SetMailbox(t.Context(), "box", client.TTLSetting(2*time.Hour)))
 	if m := ann.gets("earlier")[0]; m.Expires.Sub(m.StoredAt).Round(time.Hour) != oneDay {
 		t.Errorf("a later setting has changed the TTL to %v", m.Expires.Sub(m.StoredAt))
 	}

@@ -70,7 +70,7 @@ func TestReadingAcrossARekey(t *testing.T) {
 // A replay does not pass a message whose key is only on another host so far.
 func TestReplayStopsAtAKeyOfAnotherHost(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, cluster *clienttest.Cluster) {
-		ann, sam := tellingAnn(t, cluster, client.KeysSetting(false), client.LifeSetting(longTTL))
+		ann, sam := tellingAnn(t, cluster, client.KeysSetting(false), client.TTLSetting(longTTL))
 		sam.send("before")
 		o, dir := cluster.Identity("ann"), filepath.Join(t.TempDir(), "keyring")
 		o.KeyStore = sure(client.OpenKeyStore(dir))

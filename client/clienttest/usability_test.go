@@ -48,7 +48,7 @@ func TestHintsLeadSomewhere(t *testing.T) {
 		wantHint(t, err, client.CodeBadRequest, `"Patient.A". A name consists of dot-separated parts of a-z`)
 	})
 	t.Run("settings", func(t *testing.T) {
-		_, err := b.owner.SetMailbox(ctx, "jobs", client.LifeSetting(time.Second))
+		_, err := b.owner.SetMailbox(ctx, "jobs", client.TTLSetting(time.Second))
 		shown, _ := b.owner.ShowMailbox(ctx, "jobs")
 		if text := fmt.Sprint(err, shown.Settings); !strings.Contains(text, "1m to 400d") ||
 			!strings.Contains(text, "[life=14d lease=30s failures=20 max-messages=none") {

@@ -84,7 +84,7 @@ func sampleDocuments() []api.Document {
 			Dropped: 5, Settings: map[string]string{
 				"life": "7d", "pause": "none",
 			}, Owner: "hr"}, DiskBytes: 67890, UploadBytes: 4096, Unreadable: 3, KeysUntil: at, LifeUnsigned: true,
-			Ordered: []client.Setting{client.LifeSetting(7 * parse.Day), client.PauseSetting(false, false)}},
+			Ordered: []client.Setting{client.TTLSetting(7 * parse.Day), client.PauseSetting(false, false)}},
 		api.Labels{Kind: "Labels", Mailbox: "m", Labels: map[string]string{"a=b": "two\nlines", "team": "hr"},
 			Digest: "0a0b"},
 		api.MailboxList{Kind: "MailboxList", Items: []api.Mailbox{

@@ -89,8 +89,8 @@ func OneOf(text string, words ...string) error {
 
 // CheckLease rejects a lease outside the nodes' limits, which a node would silently clamp. It accepts 0.
 func CheckLease(d time.Duration) error {
-	if d != 0 && (d < client.LeaseLeast || d > client.LeaseMost) {
-		return fail.Usage("--lease %v: must be from %v to %v", d, client.LeaseLeast, client.LeaseMost)
+	if d != 0 && (d < client.MinLease || d > client.MaxLease) {
+		return fail.Usage("--lease %v: must be from %v to %v", d, client.MinLease, client.MaxLease)
 	}
 	return nil
 }

@@ -156,6 +156,7 @@ func (c *call) copyForOwner(q *queue, m *client.Message, copied content, key str
 		// mailbox. So the copy names the group that SQS consumers have seen.
 		copied.setHeader(headerGroup, nameGroup(m, m.ID))
 	}
+	copied.headers = tracecontext.Parse(string(m.TraceContext), "").AddTo(copied.headers)
 	if m.ContentType != wrapperType { // The trace may be an automatic one, which must not change the body.
 		copied.headers = trimTrace(copied.headers)
 	}
@@ -166,10 +167,6 @@ func (c *call) copyForOwner(q *queue, m *client.Message, copied content, key str
 	out.Options = append(out.Options, client.Key(key), client.Owner(c.backend.Name()))
 	if m.ReplyTo != "" {
 		out.Options = append(out.Options, client.ReplyToOther(m.ReplyTo, m.ReplyKey()))
-	}
-	if len(m.TraceContext) > 0 {
-		//lint:ignore SA1019 The copy keeps what the sender has set.
-		out.Options = append(out.Options, client.TraceContext(m.TraceContext))
 	}
 	if q.fifo {
 		group := copied.headers[headerGroup]

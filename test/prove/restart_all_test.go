@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/test/harness"
 )
 
 var restartRounds = flag.Int("restarts", 2, "times that all nodes are restarted under load")
@@ -34,7 +35,13 @@ func newPlainClients(c *cluster) *plainClients {
 	ctx, leave := context.WithCancel(context.Background())
 	p := &plainClients{t: c.t, leave: leave}
 	c.t.Cleanup(p.stop)
-	sender, subscriber, puller := c.connect("prove"), c.connect("prove"), c.connect("prove")
+	watched := client.FromContext(c.context).As("prove")
+	watched.OnEvent = func(e client.Event) {
+		if e.Kind == client.EventError || e.Kind == client.EventDead || e.Kind == client.EventOutage {
+			p.check(e.Err)
+		}
+	}
+	sender, subscriber, puller := c.connect("prove"), harness.Connect(c.t, watched), c.connect("prove")
 	for i := range 6 {
 		box := fmt.Sprint("prove.box", i)
 		_, err := sender.CreateMailbox(ctx, box)
@@ -47,8 +54,7 @@ func newPlainClients(c *cluster) *plainClients {
 				}
 			})
 		}
-		//lint:ignore SA1019 programs that were written for the first release must notice nothing either
-		p.receiving.Go(func() { p.check(subscriber.Subscribe(ctx, box, p.handle, client.OnError(p.check))) })
+		p.receiving.Go(func() { p.check(subscriber.Subscribe(ctx, box, p.handle)) })
 		p.receiving.Go(func() {
 			for ctx.Err() == nil && !c.t.Failed() {
 				messages, err := puller.Receive(ctx, box, client.Wait(time.Second))

@@ -31,7 +31,7 @@ type inbox struct {
 
 func (in inbox) open(ctx context.Context) error {
 	_, err := in.c.EnsureMailboxes(ctx, client.MailboxSpec{
-		Name: in.mailbox, Settings: []client.Setting{client.LifeSetting(ttl), client.KeepSetting(keep)},
+		Name: in.mailbox, Settings: []client.Setting{client.TTLSetting(ttl), client.KeepSetting(keep)},
 	})
 	return err
 }

@@ -61,14 +61,8 @@ func (h *health) recordCheck(err error, lasted bool) {
 	h.err = err
 }
 
-// OnOutage calls f once for each outage, until stop is called.
-func (t *Transport) OnOutage(f func(error)) (stop func()) {
-	t.enablePolling()
-	return t.OnLostCluster(f)
-}
-
-// OnLostCluster is like OnOutage, but causes no requests until a connection or a leader is lost. That is enough for a
-// subscription, which notices both.
+// OnLostCluster calls f once for each outage, until stop is called. It causes no requests until a connection or a
+// leader is lost. That is enough for a subscription, which notices both.
 func (t *Transport) OnLostCluster(f func(error)) (stop func()) {
 	t.startHealthLoop()
 	h := &t.health

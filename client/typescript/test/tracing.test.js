@@ -66,12 +66,7 @@ function startScript(t, args, script, variables) {
 }
 
 test('automatic headers follow the same rules as in Go', () => {
-  const { parents, adding } = JSON.parse(readFileSync(source('internal/tracecontext/testdata/cases.json')))
-  for (const [parent, valid] of Object.entries(parents)) {
-    const content = { traceContext: Buffer.from(parent) }
-    propagate(content)
-    assert.deepEqual(content.headers, valid ? { traceparent: parent } : undefined)
-  }
+  const { adding } = JSON.parse(readFileSync(source('internal/tracecontext/testdata/cases.json')))
   for (const { name, room, own, automatic, added } of adding) {
     const headers = { x: 'x'.repeat(1020 - room), ...own }
     const content = { headers: { ...headers } }
@@ -115,8 +110,6 @@ test("the sender's own trace stays, and another trace makes no second message", 
     break
   }
   takeSpans('CLIENT send box.a', 'PRODUCER send box.a', 'CLIENT receive box.a', 'CLIENT ack box.a')
-  await plain.send('box.a', '', { traceContext: TRACE.traceparent })
-  assert.equal((await takeMessage('box.a')).headers.traceparent, TRACE.traceparent)
 })
 
 test('a request, its handler and the reply share a trace', async () => {

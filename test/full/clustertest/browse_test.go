@@ -80,7 +80,7 @@ func TestReplayOfUnconsumedLogs(t *testing.T) { Simulate(t, testReplayOfUnconsum
 
 func testReplayOfUnconsumedLogs(t *testing.T) {
 	s := NewSite(t, 1, 1)
-	keep, ttl := client.KeepSetting(time.Hour), client.LifeSetting(time.Minute)
+	keep, ttl := client.KeepSetting(time.Hour), client.TTLSetting(time.Minute)
 	aging := []LargeBox{s.LargeBox(t, "plain", ttl), s.LargeBox(t, "kept", ttl, keep)}
 	bounded := s.LargeBox(t, "bounded", keep, client.MaxMessagesSetting(2),
 		client.Setting{Setting: wire.SettingOverflow, Value: 1})

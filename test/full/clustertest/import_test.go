@@ -47,7 +47,7 @@ func testImportAtLevel3(t *testing.T) {
 
 	short := s.LargeBox(t, "short")
 	short.Send(one, io.EOF).In(t)
-	short.Set(client.LifeSetting(time.Hour))
+	short.Set(client.TTLSetting(time.Hour))
 	long := short.Export()
 	short.Remove()
 	short.Load(long).Fails(t, client.CodeUnsupported)
@@ -64,7 +64,7 @@ func testImportAtLevel3(t *testing.T) {
 	kept.Load(second).In(t)
 	kept.Drain(large)
 
-	expiring := s.LargeBox(t, "expiring", client.LifeSetting(9*time.Minute))
+	expiring := s.LargeBox(t, "expiring", client.TTLSetting(9*time.Minute))
 	first, second = exportAround(expiring, large)
 	expiring.Remove()
 	expiring.Load(first).In(t)

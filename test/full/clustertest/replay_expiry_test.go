@@ -14,7 +14,7 @@ func TestReplayBeforeExpiryIsNoticed(t *testing.T) { Simulate(t, testReplayBefor
 
 func testReplayBeforeExpiryIsNoticed(t *testing.T) {
 	s := NewSite(t, 1, 1)
-	ctx, keep, ttl := t.Context(), client.KeepSetting(time.Hour), client.LifeSetting(time.Minute)
+	ctx, keep, ttl := t.Context(), client.KeepSetting(time.Hour), client.TTLSetting(time.Minute)
 	keyed := s.LargeBox(t, "keyed", keep, ttl)
 	strict := s.LargeBox(t, "strict", keep, ttl, client.StrictOrderSetting(true))
 	long := s.LargeBox(t, "long", keep, client.Setting{Setting: wire.SettingDeadKeep, Value: 60_000})

@@ -86,9 +86,16 @@ func TestReceivingByPattern(t *testing.T) {
 		spec := admin.GrantSpec{Subject: "guest", Actions: "manage,receive,ack", Resource: "mixed.>"}
 		_, _, err := admin.New(s.Admin).EnsureGrant(t.Context(), spec)
 		Check(t, err)
-		guest := s.Connect("guest", pki.Service)
+		s.Connect("guest", pki.Service).Close()
+		troubles, o := make(chan error, 1000), client.FromContext(filepath.Join(s.IDs, "guest.toml"))
+		o.OnEvent = func(e client.Event) {
+			if e.Kind == client.EventError {
+				troubles <- e.Err
+			}
+		}
+		guest := s.ConnectWith(o)
 		l := ListenTo(t, guest.Subscribe, "mixed.>")
-		if err := NextOf(t, l.Troubles); !errors.Is(err, client.CodeNoKey) {
+		if err := NextOf(t, troubles); !errors.Is(err, client.CodeNoKey) {
 			t.Fatal(err)
 		}
 		for range 2 { // the second one has the name of one that was deleted

@@ -54,8 +54,8 @@ func NewNackCommand(a *cli.App) *cobra.Command {
 			}
 			var options []client.NackOption
 			switch {
-			case delay < 0 || delay > client.DelayMost || delay > 0 && delay < time.Millisecond:
-				return fail.Usage("--delay %v: must be from 1ms to %v, or 0 for no delay", delay, client.DelayMost)
+			case delay < 0 || delay > client.MaxDelay || delay > 0 && delay < time.Millisecond:
+				return fail.Usage("--delay %v: must be from 1ms to %v, or 0 for no delay", delay, client.MaxDelay)
 			case delay > 0:
 				options = append(options, client.Delay(delay))
 			case release:

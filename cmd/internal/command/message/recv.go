@@ -104,7 +104,7 @@ func NewRecvCommand(a *cli.App) *cobra.Command {
 			r.maxUnacked = 0 // the reader may want all of them before it settles one
 		}
 		if cmd.Flags().Changed("lease") && r.lease == 0 {
-			return fail.WithHint(fail.Usage("--lease 0s: must be from %v to %v", client.LeaseLeast, client.LeaseMost),
+			return fail.WithHint(fail.Usage("--lease 0s: must be from %v to %v", client.MinLease, client.MaxLease),
 				"to leave the message in the mailbox, use --ack=false")
 		}
 		return r.run(cmd.Context(), args[0])
@@ -603,7 +603,7 @@ type heldMessage struct {
 
 const (
 	// keeperTick is how often a keeper looks at the leases that it has.
-	keeperTick = client.LeaseLeast / 10
+	keeperTick = client.MinLease / 10
 	// keeperPatience is how long it waits for extensions. The client goes on with those that take longer.
 	keeperPatience = time.Second
 )
@@ -635,7 +635,7 @@ func (k *leaseKeeper) add(messages ...*client.Message) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for _, m := range messages {
-		k.held = append(k.held, &heldMessage{Message: m, length: max(time.Until(m.LeaseEnds()), client.LeaseLeast)})
+		k.held = append(k.held, &heldMessage{Message: m, length: max(time.Until(m.LeaseEnds()), client.MinLease)})
 	}
 	select {
 	case k.added <- struct{}{}:

@@ -165,8 +165,8 @@ func (w *work) check() (err error) {
 		return fail.Usage("--concurrency %d: must be from 1 to %d", w.concurrency, concurrencyMost)
 	case w.grace < 0:
 		return fail.Usage("--grace must not be negative")
-	case w.later < 100*time.Millisecond || w.later > client.DelayMost:
-		return fail.Usage("--later %v: must be from 100ms to %v", w.later, client.DelayMost)
+	case w.later < 100*time.Millisecond || w.later > client.MaxDelay:
+		return fail.Usage("--later %v: must be from 100ms to %v", w.later, client.MaxDelay)
 	}
 	if w.limit, err = parseRunLimit(w.timeLimit, w.hardTimeLimit, w.grace); err != nil {
 		return err

@@ -41,6 +41,7 @@ export abstract class Opened {
   readonly contentType?: string
   readonly replyTo?: string
   readonly correlation?: Buffer
+  /** The trace field of the envelope, if the sender has set it. This client uses `headers` instead. */
   readonly traceContext?: Buffer
 
   /**

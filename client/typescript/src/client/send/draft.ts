@@ -62,15 +62,10 @@ export interface SendOptions extends CallOptions {
   /** The mailbox to which `Message.reply` sends replies. This identity must own it. */
   replyTo?: string
   correlation?: Body
-  /**
-   * A W3C traceparent also becomes the header of that name, if the message has room for it and no other.
-   * @deprecated Use the option `tracer` of `connect`, or `headers`.
-   */
-  traceContext?: Body
 }
 const TEXTS = ['key', 'orderKey', 'owner', 'contentType', 'replyTo', 'receiptTo'] as const
 const FLAGS = ['compress', 'failFast'] as const
-const OTHERS = ['step', 'ttl', 'delay', 'priority', 'headers', 'correlation', 'traceContext'] as const
+const OTHERS = ['step', 'ttl', 'delay', 'priority', 'headers', 'correlation'] as const
 const NAMES = [...TEXTS, ...FLAGS, ...OTHERS, ...CALL_OPTIONS]
 const ORDER_KEY_MAX = 255
 
@@ -207,7 +202,6 @@ export function draft(nodes: Nodes, body: Body, o: SendOptions, traceHeaders?: R
     contentType: o.contentType,
     replyTo: o.replyTo && checkMailbox(o.replyTo),
     correlation: o.correlation ? copyBody('a correlation id', o.correlation) : undefined,
-    traceContext: o.traceContext ? copyBody('a trace context', o.traceContext) : undefined,
   }
   propagate(content, traceHeaders)
   const limit = nodes.hello.limits.body_bytes
