@@ -56,8 +56,6 @@ type Options struct {
 	// Logger receives the logs of the nodes and of the clients that the Cluster creates. If it is nil, the nodes log
 	// problems to the test's output.
 	Logger *slog.Logger
-	// Level is the feature level of a cluster whose upgrade is not finished, such as 4. The default is the highest.
-	Level uint8
 }
 
 // Cluster is a running test cluster. Create one with [Start] or [StartWith].
@@ -104,7 +102,6 @@ func StartWith(t testing.TB, o Options) *Cluster {
 	names := []string{c.id}
 	for _, n := range created.Nodes {
 		n.Options.JournalSegmentBytes, n.Options.JournalBytes = segmentBytes, journalBytes
-		n.Options.Testing.Level = o.Level
 		names = append(names, n.Options.Client.Address)
 	}
 	c.rig.Fault = c.faults.take

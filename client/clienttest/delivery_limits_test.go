@@ -219,24 +219,6 @@ func TestBadLimitsAreRefused(t *testing.T) {
 	}
 }
 
-func TestLevel6NamesWhatItLacks(t *testing.T) {
-	t.Parallel()
-	b := newBox(t, clienttest.StartWith(inMemory{t}, clienttest.Options{Level: 6}), "shop.jobs")
-	for _, s := range []client.Setting{
-		client.MaxLeasedSetting(1), client.DeliveryRateSetting(1, time.Second), client.RetryInTurnsSetting(true),
-	} {
-		_, changing := b.owner.SetMailbox(t.Context(), b.name, s)
-		_, creating := b.owner.CreateMailbox(t.Context(), "shop.other", client.With(s))
-		for _, err := range []error{changing, creating} {
-			if wantCode(t, err, client.CodeUnsupported); !strings.Contains(err.Error(), "needs feature level 7") {
-				t.Error(err)
-			}
-		}
-	}
-	_, err := b.owner.RetryAllNow(t.Context(), b.name)
-	wantCode(t, err, client.CodeUnsupported)
-}
-
 func TestPostponedJobsTakeTurns(t *testing.T) {
 	withFleets(t, 5, func(t *testing.T, f fleet) {
 		const postponed = 5

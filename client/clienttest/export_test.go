@@ -9,7 +9,6 @@ import (
 	"io"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -253,14 +252,5 @@ func TestImportTwiceWithinMinutes(t *testing.T) {
 		if got := sure(owner.Receive(ctx, "box", client.Wait(time.Minute))); len(got) != 1 {
 			t.Fatalf("the owner has received %d messages", len(got))
 		}
-	}
-}
-
-func TestImportOfANewerSettingSaysToUpgrade(t *testing.T) {
-	m := newMove(t, client.RetryInTurnsSetting(true))
-	older := clienttest.StartWith(inMemory{t}, clienttest.Options{Level: 6})
-	_, err := m.connectOwner(older).Import(m.ctx, m.export(), client.TransferOptions{})
-	if wantCode(t, err, client.CodeUnsupported); !strings.Contains(err.Error(), "sealmq upgrade finish") {
-		t.Error(err)
 	}
 }

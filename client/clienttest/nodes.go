@@ -90,9 +90,6 @@ func (c *Cluster) awaitLeaders() (leader string) {
 		for _, n := range s.Nodes {
 			level = max(level, n.Level)
 		}
-		if c.o.Level != 0 {
-			level = min(level, int(c.o.Level))
-		}
 		for _, g := range s.Groups {
 			if leader = g.Leader; !slices.Contains(c.running(), leader) || g.Level < level {
 				return notYet(fmt.Sprintf("group %d is led by %q, at level %d of %d", g.Group, leader, g.Level, level))

@@ -86,13 +86,10 @@ func visitInEveryWay(t *testing.T) {
 }
 
 func TestImportChoosesNoYear(t *testing.T) {
-	ann, _ := annAndSam(t)
-	older := ann.in(clienttest.StartWith(inMemory{t}, clienttest.Options{Level: 4}))
-	sure(0, older.imports(ann.export(), ann.id().Fingerprint()))
-	older.wantKeysFor(30 * oneDay)
-	newer := older.in(startInMemory(t))
-	sure(0, newer.imports(older.export(), ann.id().Fingerprint()))
-	newer.wantKeysFor(30 * oneDay)
+	ann, _ := annAndSam(t, client.KeysLastSetting(false))
+	moved := ann.in(startInMemory(t))
+	sure(0, moved.imports(ann.export(), ann.id().Fingerprint()))
+	moved.wantKeysFor(30 * oneDay)
 }
 
 func TestKeysEndWithTheirExtension(t *testing.T) {

@@ -23,15 +23,10 @@ func createReplyMailboxes(t *testing.T, cluster *clienttest.Cluster) (prices, sh
 }
 
 func TestReplicasShareAMailboxForAnswers(t *testing.T) {
-	t.Run("routed", func(t *testing.T) { testReplicasShareAMailbox(t, 0) })
-	t.Run("passed on", func(t *testing.T) { testReplicasShareAMailbox(t, 5) })
-}
-
-func testReplicasShareAMailbox(t *testing.T, level uint8) {
 	t.Parallel()
 	bubble.Run(t, func(t *testing.T) {
 		simnet.New(t, simnet.Options{})
-		cluster := clienttest.StartWith(inMemory{t}, clienttest.Options{Level: level})
+		cluster := clienttest.Start(inMemory{t})
 		ctx, stop := context.WithCancel(t.Context())
 		prices, _ := createReplyMailboxes(t, cluster)
 		var serving, asking sync.WaitGroup
@@ -57,7 +52,7 @@ func testReplicasShareAMailbox(t *testing.T, level uint8) {
 						m, err := c.Request(ctx, "prices", []byte(question), client.ReplyTo("shop.answers"))
 						if err != nil || string(m.Body) != question {
 							t.Errorf("%s: %v, %v", question, m, err)
-						} else if took := time.Since(began); level == 0 && (m.Attempt != 1 || took >= time.Second) {
+						} else if took := time.Since(began); m.Attempt != 1 || took >= time.Second {
 							t.Errorf("%s: attempt %d came after %v of virtual time", question, m.Attempt, took)
 						}
 					}

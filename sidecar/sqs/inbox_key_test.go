@@ -65,7 +65,7 @@ func TestAForwardedMessageHasItsOwnInboxKey(t *testing.T) {
 
 // An inbox would otherwise skip new work that has the body of earlier work.
 func TestAReusedDeduplicationIDGivesANewInboxKey(t *testing.T) {
-	atBothLevels(t, func(t *testing.T, w *world) {
+	inWorld(t, func(t *testing.T, w *world) {
 		s, keys := w.sidecar("shop", withInboxKeys), map[string]bool{}
 		url := s.create("jobs.fifo", "FifoQueue", "true")
 		for range 2 {

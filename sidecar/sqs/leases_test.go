@@ -2,14 +2,11 @@ package sqs_test
 
 import (
 	"context"
-	"fmt"
 	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/client"
-	"github.com/sealmq/sealmq/client/clienttest"
 	"github.com/sealmq/sealmq/test/testkit"
 )
 
@@ -49,25 +46,17 @@ func TestOutageRepeatsNoJob(t *testing.T) {
 
 func TestOnlyShortPollsAtAmazonsLimitFail(t *testing.T) {
 	testkit.NotUnderRace(t)
-	for level, limit := range map[uint8]int{machine.LevelSpill - 1: 10_000, machine.LevelSpill: 120_000} {
-		t.Run(fmt.Sprint("level", level), func(t *testing.T) {
-			inWorldWith(t, clienttest.Options{Level: level}, func(t *testing.T, w *world) {
-				url := w.create("jobs")
-				w.leaseNew("jobs", limit-1)
-				w.send(url, "last")
-				w.send(url, "next")
-				last := w.expect("last", url)
-				w.expect("", url, "WaitTimeSeconds", 1)
-				if level < machine.LevelSpill {
-					w.expect("", url, "WaitTimeSeconds", 0)
-				} else {
-					w.fails("OverLimit", "ReceiveMessage", with(url))
-				}
-				w.remove(url, last...)
-				w.expect("next", url)
-			})
-		})
-	}
+	inWorld(t, func(t *testing.T, w *world) {
+		url := w.create("jobs")
+		w.leaseNew("jobs", 120_000-1)
+		w.send(url, "last")
+		w.send(url, "next")
+		last := w.expect("last", url)
+		w.expect("", url, "WaitTimeSeconds", 1)
+		w.fails("OverLimit", "ReceiveMessage", with(url))
+		w.remove(url, last...)
+		w.expect("next", url)
+	})
 }
 
 // leaseNew sends n messages, and leases them for an hour.

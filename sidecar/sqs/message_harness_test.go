@@ -13,7 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/clienttest"
 	"github.com/sealmq/sealmq/internal/sys/network"
@@ -31,14 +30,6 @@ type world struct {
 }
 
 func inWorld(t *testing.T, test func(*testing.T, *world)) { inWorldWith(t, clienttest.Options{}, test) }
-
-// atBothLevels runs a test with a cluster that has the SQS rules, and with one for which the sidecar imitates them.
-func atBothLevels(t *testing.T, test func(*testing.T, *world)) {
-	t.Parallel()
-	for _, level := range []uint8{machine.LevelSQSRules - 1, machine.Level} {
-		t.Run(fmt.Sprint("level", level), func(t *testing.T) { inWorldWith(t, clienttest.Options{Level: level}, test) })
-	}
-}
 
 func inWorldWith(t *testing.T, o clienttest.Options, test func(*testing.T, *world)) {
 	t.Parallel()

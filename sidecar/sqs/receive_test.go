@@ -205,7 +205,7 @@ func (s *endpoint) abandonPoll(url, attempt string) {
 }
 
 func TestAnAbandonedAttemptLeasesNothing(t *testing.T) {
-	atBothLevels(t, func(t *testing.T, w *world) {
+	inWorld(t, func(t *testing.T, w *world) {
 		dead := w.create("dead.fifo", "FifoQueue", "true")
 		url := w.create("jobs.fifo", "FifoQueue", "true", "RedrivePolicy", redriveTo("dead.fifo", "1"))
 		w.abandonPoll(url, "x")
@@ -321,7 +321,7 @@ func TestDelete(t *testing.T) {
 }
 
 func TestDeleteAfterTheVisibilityTimeout(t *testing.T) {
-	atBothLevels(t, func(t *testing.T, w *world) {
+	inWorld(t, func(t *testing.T, w *world) {
 		url := w.create("jobs")
 		w.send(url, "1")
 		slow := w.expect("1", url)
@@ -336,7 +336,7 @@ func TestDeleteAfterTheVisibilityTimeout(t *testing.T) {
 		slow = w.expect("3", url, "VisibilityTimeout", 0)
 		second := w.expect("3", url)
 		w.remove(url, slow...)
-		w.call("ChangeMessageVisibility", visibility(url, second[0], 0)) // At level 5, the message is gone.
+		w.call("ChangeMessageVisibility", visibility(url, second[0], 0)) // The message is gone.
 		w.drain("", url)
 		w.holds("jobs", 0)
 

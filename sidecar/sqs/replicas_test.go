@@ -9,9 +9,6 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
-	"github.com/sealmq/sealmq/client/admin"
-	"github.com/sealmq/sealmq/client/clienttest"
-	"github.com/sealmq/sealmq/sidecar"
 	"github.com/sealmq/sealmq/test/testkit"
 )
 
@@ -213,32 +210,5 @@ func TestAQueueStaysOpenWithoutItsConsumer(t *testing.T) {
 		w.cluster.Advance(364 * 24 * time.Hour)
 		w.send(url, "1")
 		w.sidecar("billing").drain("1", url)
-	})
-}
-
-func TestMessagesAcrossTheEndOfAnUpgrade(t *testing.T) {
-	inWorldWith(t, clienttest.Options{Level: 4}, func(t *testing.T, w *world) {
-		s := w.sidecar("shop", withGroupBatches)
-		url, fifo := s.create("jobs"), s.create("jobs.fifo", "FifoQueue", "true")
-		w.sidecar("shop", func(c *sidecar.Config) { c.SQSKeepOpen = true }).
-			fails("UnsupportedOperation", "CreateQueue", obj{"QueueName": "open"})
-		s.sendAll(fifo, "a1", "a2")
-		if s.fail("a1", fifo)[0].Attributes["ApproximateFirstReceiveTimestamp"] == "" {
-			t.Error("the time of the first receive is missing")
-		}
-		s.send(url, "1")
-		s.send(url, "2")
-		late := s.fail("1 2", url)
-		s.fails("MessageNotInflight", "ChangeMessageVisibility", visibility(url, late[0], 5))
-		s.remove(url, late[0])
-		w.holds("jobs", 2)
-		s.fail("2", url)
-
-		w.check(admin.New(w.cluster.Admin()).FinishUpgrade(t.Context()))
-		time.Sleep(2 * time.Second)
-		w.remove(url, late[1])
-		w.holds("jobs", 0)
-		s.sendAll(fifo, "a2", "a3")
-		s.expect("a1 a2 a3", fifo)
 	})
 }

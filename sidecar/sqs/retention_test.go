@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
-	"github.com/sealmq/sealmq/client/clienttest"
 	"github.com/sealmq/sealmq/sidecar"
 )
 
@@ -26,18 +25,6 @@ func TestLongerRetentionSavesWaitingMessages(t *testing.T) {
 			t.Errorf("received %q", got)
 		}
 		w.holds("jobs", 2)
-	})
-}
-
-func TestLongerRetentionSucceedsBelowItsLevel(t *testing.T) {
-	inWorldWith(t, clienttest.Options{Level: 5}, func(t *testing.T, w *world) {
-		w.create("jobs", "MessageRetentionPeriod", "60")
-		w.send("jobs", "a")
-		w.set("jobs", "MessageRetentionPeriod", "600")
-		w.has("jobs", "MessageRetentionPeriod", "600")
-		if !strings.Contains(w.Log(), "upgrade finish") {
-			t.Errorf("the log lacks the cure: %s", w.Log())
-		}
 	})
 }
 

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
-	"github.com/sealmq/sealmq/client/clienttest"
 	"github.com/sealmq/sealmq/test/testkit"
 )
 
@@ -233,7 +232,7 @@ func member(id, dedupID, body string) obj {
 }
 
 func TestFIFOBatchLeavesNoGaps(t *testing.T) {
-	atBothLevels(t, func(t *testing.T, w *world) {
+	inWorld(t, func(t *testing.T, w *world) {
 		url := w.create("jobs.fifo", "FifoQueue", "true")
 		w.batch("a1 a2:InvalidMessageContents a3:PredecessorFailed b1", "SendMessageBatch", url,
 			member("a1", "1", "a1"), member("a2", "2", "\x00"), member("a3", "3", "a3"), member("b1", "4", "b1"))
@@ -290,7 +289,7 @@ func TestFIFOGroups(t *testing.T) {
 
 // Concurrent requests share batches, in which the cluster refuses the messages that follow a conflict in their group.
 func TestConcurrentSendsToOneGroup(t *testing.T) {
-	atBothLevels(t, func(t *testing.T, w *world) {
+	inWorld(t, func(t *testing.T, w *world) {
 		url := w.create("jobs.fifo", "FifoQueue", "true")
 		var sends sync.WaitGroup
 		for i := range 24 {
@@ -310,73 +309,6 @@ func TestConcurrentSendsToOneGroup(t *testing.T) {
 func untilNextPeriod(d time.Duration) {
 	const period = 5 * time.Minute
 	time.Sleep(time.Until(time.Now().Add(d).Truncate(period).Add(period - d)))
-}
-
-func TestDeduplicationLastsFiveMinutes(t *testing.T) {
-	testkit.NotInShortRace(t)
-	inWorldWith(t, clienttest.Options{Level: 4}, func(t *testing.T, w *world) {
-		url, other := w.create("jobs.fifo", "FifoQueue", "true"), w.sidecar("shop")
-		first := w.send(url, "early", grouped("g", "early")...)
-		untilNextPeriod(time.Minute)
-		if again := other.send(url, "changed", grouped("g", "early")...); again.MessageID != first.MessageID {
-			t.Errorf("the duplicate has the ID %s, want %s", again.MessageID, first.MessageID)
-		}
-		start := time.Now()
-		first = w.send(url, "late", grouped("g", "late")...)
-		end := w.cluster.Inject(clienttest.Fault{On: clienttest.Send, LoseAnswer: true})
-		w.fails("InternalFailure", "SendMessage", with(url, append(grouped("g", "lost"), "MessageBody", "lost")...))
-		end()
-		w.drain("early late lost", url)
-
-		time.Sleep(time.Until(start.Add(2 * time.Minute))) // into the next period
-		w.send(url, "lost", grouped("g", "lost")...)
-		// The other sidecar saw a duplicate 2 minutes ago, but the first message is older than 5 minutes.
-		other.send(url, "early", grouped("g", "early")...)
-		w.drain("early", url)
-		time.Sleep(2*time.Minute + 50*time.Second)
-		if again := w.send(url, "changed", grouped("g", "late")...); again.MessageID != first.MessageID ||
-			again.SequenceNumber != first.SequenceNumber {
-			t.Errorf("the duplicate has the result %+v, want that of %+v", again, first)
-		}
-		w.drain("", url)
-		time.Sleep(11 * time.Second) // duplicates do not prolong the 5 minutes
-		w.send(url, "late", grouped("g", "late")...)
-		w.restart()
-		w.send(url, "late", grouped("g", "late")...)
-		w.drain("late", url)
-	})
-}
-
-// The sidecar does not know of the first messages. Sends that fail must not make it keep their period.
-func TestARefusedSendDoesNotProlongDeduplication(t *testing.T) {
-	testkit.NotInShortRace(t)
-	inWorldWith(t, clienttest.Options{Level: 4}, func(t *testing.T, w *world) {
-		url, other := w.create("jobs.fifo", "FifoQueue", "true"), w.sidecar("shop")
-		other.batch("a1 b1", "SendMessageBatch", url, member("a1", "1", "1"), member("b1", "2", "2"))
-		w.drain("1 2", url)
-		untilNextPeriod(10 * time.Second)
-		end := w.cluster.Inject(clienttest.Fault{On: clienttest.Send, Code: client.CodeFull})
-		w.fails("OverLimit", "SendMessage", with(url, append(grouped("a", "1"), "MessageBody", "1")...))
-		end()
-		w.batch("b0:MissingParameter b1:PredecessorFailed", "SendMessageBatch", url,
-			member("b0", "0", ""), member("b1", "2", "2"))
-		time.Sleep(4 * time.Minute)
-		w.batch("a1 b1", "SendMessageBatch", url, member("a1", "1", "1"), member("b1", "2", "2"))
-		w.drain("1 2", url)
-
-		// A refusal must not make it forget a send that may have been stored.
-		untilNextPeriod(time.Minute)
-		in := with(url, append(grouped("a", "3"), "MessageBody", "3")...)
-		end = w.cluster.Inject(clienttest.Fault{On: clienttest.Send, LoseAnswer: true})
-		w.fails("InternalFailure", "SendMessage", in)
-		end()
-		end = w.cluster.Inject(clienttest.Fault{On: clienttest.Send, Code: client.CodeFull})
-		w.fails("OverLimit", "SendMessage", in)
-		end()
-		time.Sleep(2 * time.Minute)
-		w.ok("SendMessage", in)
-		w.drain("3", url)
-	})
 }
 
 func TestDeduplicationByContentAndGroup(t *testing.T) {

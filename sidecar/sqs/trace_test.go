@@ -94,7 +94,7 @@ func TestTraceCountsTowardsNoLimit(t *testing.T) {
 }
 
 func TestTraceOfDuplicatesAndDeadLetters(t *testing.T) {
-	atBothLevels(t, func(t *testing.T, w *world) {
+	inWorld(t, func(t *testing.T, w *world) {
 		dead := w.create("dead.fifo", "FifoQueue", "true")
 		url := w.create("jobs.fifo", "FifoQueue", "true", "ContentBasedDeduplication", "true",
 			"RedrivePolicy", redriveTo("dead.fifo", "1"))
