@@ -42,7 +42,7 @@ func (c *cluster) checkBodiesOf(n *local.Node) {
 	}
 }
 
-// askOperator gets a page from the operator listener of a node.
+// askOperator gets a page from the operator listener of a node, whose clock may be in another year.
 func (c *cluster) askOperator(n *local.Node, path string) (*http.Response, error) {
 	admin := tree.IdentityDir(c.Dir, "admin")
 	credentials, err := pki.LoadCredentials(pki.Files{
@@ -53,7 +53,7 @@ func (c *cluster) askOperator(n *local.Node, path string) (*http.Response, error
 		return nil, err
 	}
 	client := &http.Client{Transport: &http.Transport{
-		TLSClientConfig: credentials.Client(func(pki.Name) error { return nil }), DisableKeepAlives: true,
+		TLSClientConfig: credentials.ClientAnyDate(func(pki.Holder) error { return nil }), DisableKeepAlives: true,
 	}, Timeout: 5 * readyWithin}
 	return client.Get("https://" + operatorAddress(n) + path)
 }

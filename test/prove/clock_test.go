@@ -47,5 +47,10 @@ func setClock(t *testing.T, to time.Time) {
 		file = filepath.Join(t.TempDir(), "clock")
 		t.Setenv(clockFile, file)
 	}
+	writeClock(t, file, to)
+}
+
+func writeClock(t *testing.T, file string, to time.Time) {
+	t.Helper()
 	must(t, os.WriteFile(file, []byte(strconv.Itoa(int(time.Until(to)/time.Second))), 0o600))
 }

@@ -81,8 +81,10 @@ func newCluster(t *testing.T, journal string) *cluster {
 // operatorOffset is how far the port of a node's operator listener is above its client port.
 const operatorOffset = 2
 
-func operatorAddress(n *local.Node) string {
-	host, port, _ := net.SplitHostPort(n.Options.Client.Address)
+func operatorAddress(n *local.Node) string { return operatorAddressBeside(n.Options.Client.Address) }
+
+func operatorAddressBeside(clientAddress string) string {
+	host, port, _ := net.SplitHostPort(clientAddress)
 	number, _ := strconv.Atoi(port)
 	return net.JoinHostPort(host, strconv.Itoa(number+operatorOffset))
 }

@@ -152,20 +152,26 @@ func (c *cluster) saveRelease(prefix string, now time.Time, commands string) {
 	to := filepath.Join(releasedData, *release)
 	must(t, os.MkdirAll(to, 0o777))
 	archive := filepath.Join(to, prefix+clusterFile)
-	pack := exec.Command("tar", "-czf", archive, "--owner=0", "--group=0", "--exclude=log", "-C", c.Dir, ".")
-	if out, err := pack.CombinedOutput(); err != nil {
-		t.Fatalf("packing: %v %s", err, out)
-	}
-	if size := len(read(archive)); size > mostArchiveBytes {
-		t.Errorf("%s has %d bytes, which is too much for the repository", archive, size)
-	}
-	must(t, os.RemoveAll(c.Dir)) // No answer may depend on files outside the archive.
+	c.moveToArchive(archive)
 	day := now.Add(shortlyAfter).UTC().Truncate(time.Second)
 	text := day.Format(time.RFC3339) + "\n"
 	for _, a := range openPast(t, c.Binary, archive, day).ask(strings.Split(commands, "\n")) {
 		text += fmt.Sprintf("\n%s%s\n%s", prompt, a.command, a)
 	}
 	must(t, os.WriteFile(filepath.Join(to, prefix+answersFile), []byte(text), 0o666))
+}
+
+// moveToArchive packs a cluster that does not run. It deletes the directory, so that no answer depends on files outside
+// the archive.
+func (c *cluster) moveToArchive(archive string) {
+	pack := exec.Command("tar", "-czf", archive, "--owner=0", "--group=0", "--exclude=log", "-C", c.Dir, ".")
+	if out, err := pack.CombinedOutput(); err != nil {
+		c.t.Fatalf("packing: %v %s", err, out)
+	}
+	if size := len(read(archive)); size > mostArchiveBytes {
+		c.t.Errorf("%s has %d bytes, which is too much for the repository", archive, size)
+	}
+	must(c.t, os.RemoveAll(c.Dir))
 }
 
 // storeEveryForm stores large, compressed, signed, shared and dead messages, and exports and deletes a mailbox.

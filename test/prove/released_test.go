@@ -17,8 +17,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/nodeconfig"
 	"github.com/sealmq/sealmq/test/harness"
 )
 
@@ -124,8 +126,8 @@ func parseAnswers(t *testing.T, text string) (day time.Time, all []answer) {
 	return day, all
 }
 
-// openPast starts a cluster from its archive, with the clock at the day that it is from.
-func openPast(t *testing.T, binary, archive string, day time.Time) *cluster {
+// unpackCluster returns the cluster in an archive. Its nodes do not run yet.
+func unpackCluster(t *testing.T, binary, archive string) *cluster {
 	t.Helper()
 	dir := t.TempDir()
 	if out, err := exec.Command("tar", "-xzf", archive, "-C", dir).CombinedOutput(); err != nil {
@@ -136,8 +138,15 @@ func openPast(t *testing.T, binary, archive string, day time.Time) *cluster {
 	}
 	c := openCluster(t, binary, dir)
 	c.awaitFreePorts()
+	return c
+}
+
+// openPast starts a cluster from its archive, with the clock at the day that it is from.
+func openPast(t *testing.T, binary, archive string, day time.Time) *cluster {
+	t.Helper()
+	c := unpackCluster(t, binary, archive)
 	setClock(t, day)
-	restored := len(read(filepath.Join(dir, restoredBundle))) > 0
+	restored := len(read(filepath.Join(c.Dir, restoredBundle))) > 0
 	if restored {
 		c.command("node install $TREE/" + restoredBundle + " --dir $TREE/nodes/n1")
 	}
@@ -334,28 +343,35 @@ var addresses = regexp.MustCompile(`127\.0\.0\.1:\d+`)
 // moveToFreePorts gives a cluster that does not run new ports, because other programs may have taken the old ones.
 func moveToFreePorts(t *testing.T, dir string) {
 	t.Helper()
-	files, err := filepath.Glob(filepath.Join(dir, "nodes", "*", "config.toml"))
+	nodes, err := filepath.Glob(filepath.Join(dir, "nodes", "*", "config.toml"))
 	must(t, err)
+	free := map[string]string{}
+	for _, file := range nodes {
+		old := readOptions(t, file)
+		m, err := local.FreeMember(old.Node)
+		must(t, err)
+		free[old.Client.Address], free[old.Peer.Address] = m.Client, m.Peer
+		free[old.Operator.Address] = operatorAddressBeside(m.Client)
+	}
 	issuers, err := filepath.Glob(filepath.Join(dir, "*", "context.toml"))
 	must(t, err)
-	files = append(files, issuers...)
-	free := map[string]string{}
-	var held []net.Listener // until every address has a new port
-	for _, file := range append(files, filepath.Join(dir, "context.toml")) {
+	for _, file := range slices.Concat(nodes, issuers, []string{filepath.Join(dir, "context.toml")}) {
 		text := addresses.ReplaceAllStringFunc(string(read(file)), func(old string) string {
 			if free[old] == "" {
-				l, err := net.Listen("tcp", "127.0.0.1:0")
-				must(t, err)
-				held = append(held, l)
-				free[old] = l.Addr().String()
+				t.Fatalf("%s has the address %s, which is no node's", file, old)
 			}
 			return free[old]
 		})
 		must(t, os.WriteFile(file, []byte(text), 0o600))
 	}
-	for _, l := range held {
-		l.Close()
-	}
+}
+
+// readOptions returns the options in the configuration file of a node.
+func readOptions(t *testing.T, file string) broker.Options {
+	t.Helper()
+	config, err := nodeconfig.Read(file, nil, nil)
+	must(t, err)
+	return config.Options()
 }
 
 func document(t *testing.T, line string) (d any) {
