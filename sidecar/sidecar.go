@@ -62,11 +62,10 @@ type Config struct {
 	ProbeListen     string         // an address that serves nothing but the probes, without TLS; may be empty
 	ProbeAllow      ingress.Ranges
 
-	SQSPrefix    string
-	SQSOwners    []string // see [sqs.Options]
-	SQSMap       []string // see [sqs.Options]
-	ShortHandles bool     // see [backend.Config]
-	Push         push.Config
+	SQSPrefix string
+	SQSOwners []string // see [sqs.Options]
+	SQSMap    []string // see [sqs.Options]
+	Push      push.Config
 
 	SQSGroupBatches, SQSKeepOpen, SQSShortKeys, SQSAcceptDenyPolicies bool // see [sqs.Options]
 	SQSDeleteExpired, SQSPurgeDead, SQSPlainURLs, SQSInboxKeys        bool // likewise
@@ -133,7 +132,7 @@ func Start(cfg Config) (_ *Sidecar, err error) {
 	s.backend, err = backend.New(backend.Config{
 		Client: cfg.Client, IdentityFile: cfg.IdentityFile, Memory: cfg.Memory, Timeout: cfg.Timeout,
 		Usable: func() error { return s.tokens.Ready() }, Log: s.log, Metrics: s.registry,
-		ShortHandles: cfg.ShortHandles, OutageTimeout: cfg.OutageTimeout,
+		OutageTimeout: cfg.OutageTimeout,
 	})
 	if err != nil {
 		return nil, err

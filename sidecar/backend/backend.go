@@ -39,7 +39,6 @@ type Config struct {
 	IdentityFile string         // the identity.key or the credentials that Client loads
 	Memory       int64          // the budget for bodies, in bytes; 0 for DefaultMemory
 	Timeout      time.Duration  // how long a request waits for the cluster or for memory; 0 for DefaultTimeout
-	ShortHandles bool           // handles have no digest, so that sidecars of version 0.3.0 accept them
 	Usable       func() error   // a further condition of [Backend.Ready]; may be nil
 	Log          *slog.Logger
 	Metrics      prometheus.Registerer

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
-	"github.com/sealmq/sealmq/wire"
 )
 
 const (
@@ -30,14 +29,6 @@ type leases struct {
 
 	listing  chan struct{} // held while the mailboxes are listed
 	resuming chan struct{}
-}
-
-// PresentHandle returns the handle of a message in the form that the application gets.
-func (b *Backend) PresentHandle(handle string) string {
-	if b.cfg.ShortHandles {
-		handle, _ = wire.CutHandle(handle)
-	}
-	return handle
 }
 
 func (l *leases) init() {

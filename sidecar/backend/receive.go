@@ -132,8 +132,8 @@ func (b *Backend) pull(ctx context.Context, d *Delivery, mailbox string, p *Poll
 		defer leave()
 		return b.ask(ctx, d, mailbox, p, until, reserved)
 	}
-	// If the caller goes, the poll keeps its turn until the node has answered, which a node up to version 0.5.0 does
-	// only at the end of the wait. Otherwise impatient callers could use up the requests of the connection.
+	// If the caller goes, the poll keeps its turn until the node has answered. Otherwise impatient callers could use
+	// up the requests of the connection.
 	deadline, _ := ctx.Deadline()
 	answered, gone := make(chan error), make(chan struct{})
 	own := &Delivery{b: b}
@@ -180,7 +180,7 @@ func (b *Backend) ask(ctx context.Context, d *Delivery, mailbox string, p *Poll,
 			d.Messages, d.Handles = nil, nil // Their leases expire.
 			return err
 		}
-		d.Handles[i], size = b.PresentHandle(handle), size+int64(len(m.Body))
+		d.Handles[i], size = handle, size+int64(len(m.Body))
 	}
 	d.cost = b.memory.cost(size)
 	return nil

@@ -125,7 +125,7 @@ func TestHandles(t *testing.T) {
 		if b.ok(err, got[0].Ack(b.Context())); got[0].Proof != nil {
 			b.Error("a receipt was signed for another message")
 		}
-		b.ok(b.Ack(b.Context(), shorts[1])...) // as from a sidecar of 0.3.0
+		b.ok(b.Ack(b.Context(), wire.JoinHandle(shorts[1], digests[1]))...)
 		b.signed(receipts, "question")
 	}, signs)
 
@@ -151,10 +151,11 @@ func TestHandles(t *testing.T) {
 
 	b.run("restored", func(b bench, box string) {
 		b.post(box, "body")
-		h, err := client.ParseHandle(b.take(box, "body", 1))
+		short, digest := wire.CutHandle(b.take(box, "body", 1))
+		h, err := client.ParseHandle(short)
 		b.ok(err)
 		h.Incarnation++
-		_, err = b.Open(b.Context(), wire.EncodeHandle(h))
+		_, err = b.Open(b.Context(), wire.JoinHandle(wire.EncodeHandle(h), digest))
 		b.fails(client.CodeLeaseLost, err)
 		b.fails(client.CodeLeaseLost, b.Ack(b.Context(), wire.EncodeHandle(h))[0])
 	})

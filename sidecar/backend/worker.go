@@ -92,7 +92,6 @@ func (w *Worker) passJob(ctx context.Context, m *client.Message) error {
 	if err != nil || w.isGone() {
 		return client.NackWith(nil, client.Release())
 	}
-	handle = w.b.PresentHandle(handle)
 	result := w.addJob(handle, m)
 	defer w.removeJob(handle)
 	if !w.offerJob(ctx, Notice{Handle: handle, Message: m}) {

@@ -26,9 +26,8 @@ type payload struct {
 
 const payloadEnd = `"}`
 
-func payloadOf(m *client.Message, presentHandle func(string) string) payload {
+func payloadOf(m *client.Message) payload {
 	d := document{Message: api.MessageOf(m.Mailbox, m), BodyBytes: m.Size(), Failures: m.Failures, LastTry: m.LastTry}
-	d.Handle = presentHandle(d.Handle)
 	return payload{append(bytes.TrimSuffix(api.Marshal(d), []byte("}\n")), `,"body":"`...), m.Size()}
 }
 

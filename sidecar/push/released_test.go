@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"reflect"
-	"strings"
 	"testing"
 	"time"
 
@@ -18,7 +17,7 @@ func TestReleasedAPI(t *testing.T) {
 	lines := released.JSONFields("payload", reflect.TypeFor[document]())
 	m := &client.Message{Mailbox: "orders", Sender: "shop", ID: client.MessageID{1}}
 	var fields map[string]any
-	if err := json.Unmarshal(payloadOf(m, strings.Clone).with(nil), &fields); err != nil {
+	if err := json.Unmarshal(payloadOf(m).with(nil), &fields); err != nil {
 		t.Fatal(err)
 	}
 	for name := range fields {

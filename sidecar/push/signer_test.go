@@ -77,7 +77,7 @@ func TestSecretFile(t *testing.T) {
 func TestStreamedPayloadEqualsTheWholeOne(t *testing.T) {
 	for _, size := range []int{0, 1, 2, 3, 3<<14 - 1, 3 << 14, 3<<14 + 1, 100_000} {
 		m := &client.Message{Body: bytes.Repeat([]byte{0xfb}, size), Headers: client.Headers{"body": "\"}\n"}}
-		p := payloadOf(m, strings.Clone)
+		p := payloadOf(m)
 		var streamed bytes.Buffer
 		var got struct{ Body []byte }
 		err := errors.Join(p.stream(&streamed, iotest.HalfReader(bytes.NewReader(m.Body))),

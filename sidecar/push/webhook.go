@@ -179,7 +179,7 @@ func (w *webhook) push(ctx context.Context, m *client.Message) (*answer, error) 
 	if m.Size() > w.maxBody {
 		return nil, sourceError{errTooLarge}
 	}
-	p := payloadOf(m, w.backend.PresentHandle)
+	p := payloadOf(m)
 	s := newSigner(*w.secrets.keys.Load(), webhookID(m), time.Now())
 	if !m.IsLarge() {
 		// The concurrency bounds these payloads. They take nothing from the budget, because the webhook may need that

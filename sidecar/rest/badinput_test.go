@@ -336,7 +336,7 @@ func testHandles(t *testing.T, f fixture) {
 	forged := func(change func(*client.Handle)) document {
 		h, _ := client.ParseHandle(m.Handle)
 		change(&h)
-		return document{Handle: wire.EncodeHandle(h)}
+		return document{Handle: wire.JoinHandle(wire.EncodeHandle(h), strings.Repeat("A", 16))}
 	}
 	s.create("handles.old", "")
 	f.shop.send("handles.old", "", "Sealmq-Reply-To", "shop")

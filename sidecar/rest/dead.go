@@ -27,8 +27,6 @@ var deadMovedType = object("DeadMoved", "The result of requeuing or discarding d
 	required("dry_run", route.Bool, "It is always false."),
 	optional("expired", anyInteger, "The number of requeued messages whose TTL has passed. Only receivers with "+
 		"expired=true get them."),
-	optional("shortened", anyInteger, "The number of requeued messages that are deleted before their TTL has "+
-		"passed, because the cluster's upgrade is not finished."),
 )
 
 func (s *server) requeueDead(w http.ResponseWriter, r *route.Request) error {
@@ -41,7 +39,7 @@ func (s *server) requeueDead(w http.ResponseWriter, r *route.Request) error {
 	}
 	return answer(w, http.StatusOK, api.DeadMoved{
 		Kind: "DeadMoved", Mailbox: mailbox, Messages: requeued.Messages, Missing: len(seqs) - requeued.Messages,
-		Expired: requeued.Expired, Shortened: requeued.Shortened,
+		Expired: requeued.Expired,
 	})
 }
 

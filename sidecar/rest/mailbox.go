@@ -1,7 +1,6 @@
 package rest
 
 import (
-	"errors"
 	"net/http"
 
 	"github.com/sealmq/sealmq/client"
@@ -61,12 +60,7 @@ func (s *server) ensureMailbox(w http.ResponseWriter, r *route.Request) (err err
 	} else if ensured[0].Changed {
 		d.Prolongation = ops.WarnOfBacklog(ctx, silent, c, spec.Name, spec.Settings)
 	}
-	switch {
-	case errors.Is(err, client.CodeUnsupported):
-		p := explain(err)
-		p.Hint = "The mailbox has the settings, but prolong needs feature level 6."
-		return p
-	case err != nil:
+	if err != nil {
 		return unknownOutcome(explain(err), true, "Some messages may have kept their expiry. Repeat the request.")
 	}
 	return answer(w, http.StatusOK, d)

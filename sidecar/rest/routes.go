@@ -144,7 +144,7 @@ func (s *server) routes() []route.Route {
 		ID: "retryNow", Method: http.MethodPost, Path: "/v1/mailboxes/{name}/retry", Handle: s.retryNow,
 		Summary: "Retry messages now that wait for a backoff",
 		Doc: "It also ends the delay of a nack, but not one that the sender has chosen. The messages keep their " +
-			"attempts and failures. It needs feature level 7.",
+			"attempts and failures.",
 		InPath: fields(mailboxName), Body: retryBody, Answers: ok(retriedType, "They are ready."),
 	}, {
 		ID: "cancelScheduled", Method: http.MethodPost, Path: "/v1/mailboxes/{name}/scheduled/cancel",

@@ -13,9 +13,11 @@ import (
 	"mime"
 	"net/http"
 	"strings"
+	"time"
 
 	"golang.org/x/sync/semaphore"
 
+	"github.com/sealmq/sealmq/internal/sys/throttle"
 	"github.com/sealmq/sealmq/sidecar/backend"
 	"github.com/sealmq/sealmq/sidecar/sqs/sigv4"
 	"github.com/sealmq/sealmq/sidecar/token"
@@ -58,7 +60,7 @@ type API struct {
 	names      names
 	owners     owners
 	queues     queueCache
-	messages   *messageMemory
+	warnings   *throttle.Log
 	movers     movers
 
 	groupBatches, keepOpen, shortKeys, acceptDenials bool // see Options
@@ -84,7 +86,7 @@ func New(o Options) (*API, error) {
 		unverified: semaphore.NewWeighted(maxUnverified),
 		names:      names,
 		owners:     owners,
-		messages:   newMessageMemory(o.Log),
+		warnings:   throttle.New(o.Log, time.Minute),
 		movers:     newMovers(),
 
 		groupBatches: o.GroupBatches, keepOpen: o.KeepOpen, acceptDenials: o.AcceptDenyPolicies, shortKeys: o.ShortKeys,

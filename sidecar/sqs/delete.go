@@ -39,11 +39,11 @@ func (c *call) deleteMessageBatch(in *batchInput[deleteEntry]) (*batchOutput[bat
 
 // deleteAll deletes messages, and returns one error for each entry.
 func (c *call) deleteAll(a address, entries []deleteEntry) []error {
-	errs, receipts := make([]error, len(entries)), make([]receipt, len(entries))
+	errs, parsed := make([]error, len(entries)), make([]string, len(entries))
 	handles := make([]string, 0, len(entries))
 	for i, e := range entries {
-		if receipts[i], errs[i] = parseReceipt(a.mailbox, e.ReceiptHandle); errs[i] == nil {
-			handles = append(handles, receipts[i].handle)
+		if parsed[i], errs[i] = parseReceipt(a.mailbox, e.ReceiptHandle); errs[i] == nil {
+			handles = append(handles, parsed[i])
 		}
 	}
 	if len(handles) == 0 {
@@ -58,7 +58,7 @@ func (c *call) deleteAll(a address, entries []deleteEntry) []error {
 		errs[i] = results[0]
 		results = results[1:]
 		if errors.Is(errs[i], client.CodeLeaseLost) {
-			late.Go(func() { errs[i] = c.deleteLate(a, receipts[i]) })
+			late.Go(func() { errs[i] = c.deleteLate(a, parsed[i]) })
 		}
 	}
 	late.Wait()

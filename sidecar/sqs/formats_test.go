@@ -2,14 +2,13 @@ package sqs
 
 import (
 	"bytes"
+	"encoding/base64"
 	"encoding/json"
 	"maps"
-	"math/rand/v2"
 	"os"
 	"reflect"
 	"strings"
 	"testing"
-	"time"
 	"unicode/utf8"
 
 	"github.com/sealmq/sealmq/client"
@@ -26,8 +25,6 @@ type vectors struct {
 	InvalidWrappers []string `json:"invalid_wrappers"`
 	Receipts        []struct {
 		Mailbox, Handle, Receipt string
-		ID                       []byte
-		Seq                      uint64
 	}
 }
 
@@ -94,12 +91,10 @@ func FuzzWrapper(f *testing.F) {
 
 func TestReceiptVectors(t *testing.T) {
 	for _, v := range readVectors(t).Receipts {
-		id := client.MessageID(v.ID)
-		if got := appendReceipt(nil, v.Mailbox, id, v.Handle); string(got) != v.Receipt {
+		if got := appendReceipt(nil, v.Mailbox, v.Handle); string(got) != v.Receipt {
 			t.Errorf("got %s, want %s", got, v.Receipt)
 		}
-		want := receipt{messageKey{v.Mailbox, v.Seq, id}, v.Handle}
-		if got, err := parseReceipt(v.Mailbox, v.Receipt); got != want {
+		if got, err := parseReceipt(v.Mailbox, v.Receipt); got != v.Handle {
 			t.Errorf("%s gave %+v: %v", v.Receipt, got, err)
 		}
 		if _, err := parseReceipt(v.Mailbox+"x", v.Receipt); err == nil {
@@ -117,32 +112,20 @@ func TestReceiptVectors(t *testing.T) {
 	}
 }
 
-func TestReceiptKeepsTheDigest(t *testing.T) {
-	short := wire.EncodeHandle(wire.Handle{Seq: 1})
-	handle := wire.JoinHandle(short, "0123456789abcd-_")
-	written := string(appendReceipt(nil, "jobs", client.MessageID{1}, handle))
-	got, err := parseReceipt("jobs", written)
-	if err != nil || got.handle != handle {
-		t.Errorf("%s gave %+v: %v", written, got, err)
-	}
-	if released := string(appendReceipt(nil, "jobs", got.message.id, short)); released != written {
-		t.Errorf("version 0.3.0 expects %s, and gets %s", released, written)
-	}
-}
-
 func FuzzReceipt(f *testing.F) {
 	for _, v := range readVectors(f).Receipts {
-		f.Add(v.Mailbox, v.Receipt, v.Seq)
+		f.Add(v.Mailbox, v.Receipt, uint64(1))
 	}
 	f.Fuzz(func(t *testing.T, mailbox, given string, seq uint64) {
-		r, err := parseReceipt(mailbox, given)
-		if err == nil && string(appendReceipt(nil, mailbox, r.message.id, r.handle)) != given {
+		handle, err := parseReceipt(mailbox, given)
+		if err == nil && string(appendReceipt(nil, mailbox, handle)) != given {
 			t.Fatalf("%q has two forms", given)
 		}
-		want := receipt{messageKey{mailbox: mailbox, seq: seq | 1}, wire.EncodeHandle(wire.Handle{Seq: seq | 1})}
-		copy(want.message.id[:], given)
-		want.handle = joinHandle(want.message.id, want.handle)
-		written := string(appendReceipt(nil, mailbox, want.message.id, want.handle))
+		var digest [wire.HandleDigestBytes]byte
+		copy(digest[:], given)
+		short := wire.EncodeHandle(wire.Handle{Seq: seq | 1})
+		want := wire.JoinHandle(short, base64.RawURLEncoding.EncodeToString(digest[:]))
+		written := string(appendReceipt(nil, mailbox, want))
 		if got, err := parseReceipt(mailbox, written); got != want {
 			t.Fatalf("%+v came back as %+v: %v", want, got, err)
 		}
@@ -212,47 +195,6 @@ func TestNumbers(t *testing.T) {
 		for _, s := range numbers {
 			if isNumber(s) != want {
 				t.Errorf("isNumber(%q) is not %v", s, want)
-			}
-		}
-	}
-}
-
-func TestRecentIsBounded(t *testing.T) {
-	r := recent[int, int]{keep: 10}
-	for i := range 100 {
-		r.put(i, i)
-		if _, ok := r.get(max(i-9, 0)); !ok || len(r.young)+len(r.old) > 20 {
-			t.Fatalf("after %d entries, it has %v and %v", i+1, r.young, r.old)
-		}
-	}
-}
-
-// Sidecars send one ID at random times to a cluster that never forgets a key. Some sends fail, and sidecars restart.
-func TestDeduplicationNeverDropsALaterMessage(t *testing.T) {
-	random := rand.New(rand.NewPCG(1, 2))
-	for _, count := range []int{1, 3} {
-		sidecars := make([]*deduplication, count)
-		storedAt, now := map[string]time.Time{}, time.Unix(1_800_000_000, 0)
-		var last time.Time
-		for range 5000 {
-			now = now.Add(time.Duration(random.IntN(150)) * time.Second)
-			i := random.IntN(count)
-			if sidecars[i] == nil || count > 1 && random.IntN(20) == 0 {
-				sidecars[i] = &deduplication{recent[dedupID, dedupWindow]{keep: 10}}
-			}
-			a := sidecars[i].begin(dedupID{}, now)
-			at, duplicate := storedAt[a.key()]
-			switch {
-			case duplicate && now.Sub(at) >= dedupInterval:
-				t.Fatalf("a message was dropped %v after the first", now.Sub(at))
-			case duplicate:
-				sidecars[i].repeated(a)
-			case count == 1 && now.Sub(last) < dedupInterval:
-				t.Fatalf("one sidecar stored a duplicate after %v", now.Sub(last))
-			case count == 1 && random.IntN(4) == 0: // the mailbox is full
-			default:
-				storedAt[a.key()], last = now, now
-				sidecars[i].stored(a, 1)
 			}
 		}
 	}

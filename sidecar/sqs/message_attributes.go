@@ -190,7 +190,7 @@ func (c *call) warnOfJavaOrder(names iter.Seq[string]) {
 	slices.Sort(wide)
 	byUnits := func(a, b string) int { return slices.Compare(utf16.Encode([]rune(a)), utf16.Encode([]rune(b))) }
 	if !slices.IsSortedFunc(wide, byUnits) {
-		c.messages.warnings.Warn("a message has attribute names that Java sorts differently, so its SDK rejects the " +
+		c.warnings.Warn("a message has attribute names that Java sorts differently, so its SDK rejects the " +
 			"checksum of every answer with that message. Use ASCII names")
 	}
 }

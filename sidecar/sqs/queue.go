@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
-	"github.com/sealmq/sealmq/envelope"
 )
 
 // queue is an existing queue, with the attributes that the actions on messages apply. It is never modified.
@@ -21,7 +20,6 @@ type queue struct {
 	dedupPerGroup  bool
 	zeroVisibility bool           // otherwise the visibility timeout is the mailbox's lease
 	redrive        *redrivePolicy // nil if there is none
-	clusterDecides bool           // on late handles and deduplication, as it does from feature level 5 on
 
 	plain, deployedRedrive bool // see access_redrive.go
 }
@@ -64,7 +62,6 @@ func (c *call) queueAt(a address) (*queue, error) {
 			dedupPerGroup:  s.values[attrDedupScope] == "messageGroup",
 			zeroVisibility: s.values[attrVisibility] == "0",
 			redrive:        s.values.redrive(),
-			clusterDecides: s.SQSRules,
 
 			plain: s.isPlainQueue(), deployedRedrive: s.hasDeployedRedrive(),
 		}, nil
@@ -93,20 +90,6 @@ func (c *call) read(a address) (s queueState, err error) {
 	return s, err
 }
 
-// readAll is like read, but also gets the right retention period from nodes of version 0.2.0. They describe every
-// shorter TTL as the default, and show the true one only to a principal with the stat permission.
-func (c *call) readAll(a address) (queueState, error) {
-	s, err := c.read(a)
-	if err != nil || !s.Own || len(s.labels) > 0 || s.TTL != envelope.UsualLife {
-		return s, err
-	}
-	cl, ctx, stop := c.cluster()
-	defer stop()
-	m, err := cl.ShowMailbox(ctx, a.mailbox)
-	s.values[attrRetention] = wholeSeconds(m.TTL)
-	return s, err
-}
-
 func (c *call) describe(mailbox string) (d client.MailboxDescription, err error) {
 	cl, ctx, stop := c.cluster()
 	defer stop()
@@ -123,15 +106,11 @@ func (c *call) describe(mailbox string) (d client.MailboxDescription, err error)
 	return d, err
 }
 
-// labels returns the verified labels of a mailbox. In a cluster that cannot store labels yet, there are none.
-func (c *call) labels(mailbox string) (labels map[string]string, err error) {
+// labels returns the verified labels of a mailbox.
+func (c *call) labels(mailbox string) (map[string]string, error) {
 	cl, ctx, stop := c.cluster()
 	defer stop()
-	labels, err = cl.Labels(ctx, mailbox)
-	if errors.Is(err, client.CodeUnsupported) {
-		return map[string]string{}, nil
-	}
-	return labels, err
+	return cl.Labels(ctx, mailbox)
 }
 
 // updateLabels edits the labels of a mailbox. If another sidecar changes them concurrently, edit is called again.

@@ -44,7 +44,7 @@ func (c *call) getQueueAttributes(in *getQueueAttributesInput) (*getQueueAttribu
 			needStat = append(needStat, name)
 		}
 	}
-	s, err := c.readAll(a)
+	s, err := c.read(a)
 	if err != nil {
 		return nil, err
 	}
@@ -153,7 +153,7 @@ func (c *call) setLabels(a address, given values, texts map[string]string) error
 		return err
 	}
 	now := time.Now()
-	err := c.updateLabels(a.mailbox, func(labels map[string]string) error {
+	return c.updateLabels(a.mailbox, func(labels map[string]string) error {
 		c.markAuthor(labels, given, false)
 		markModified(labels, now)
 		if err := given.applyTo(labels); err != nil {
@@ -162,10 +162,6 @@ func (c *call) setLabels(a address, given values, texts map[string]string) error
 		c.noteGivenARNs(labels, texts)
 		return nil
 	})
-	if errors.Is(err, client.CodeUnsupported) {
-		return c.checkLabelsStay(a, given.applyTo, err)
-	}
-	return err
 }
 
 // checkLabelsStay returns refusal if edit would change a label.

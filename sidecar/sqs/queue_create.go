@@ -95,21 +95,13 @@ func (c *call) checkCreation(in *createQueueInput) (*creation, error) {
 // its visibility timeout ends.
 const redeliveryDelay = 100 * time.Millisecond
 
-// createMailbox creates the mailbox, unless it exists by now. It creates nothing in a cluster that is too old.
+// createMailbox creates the mailbox, unless it exists by now.
 func (cr *creation) createMailbox() error {
 	if err := cr.checkRedrive(cr.address, cr.given, cr.scope == token.Deploy); err != nil {
 		return err
 	}
 	cl, ctx, stop := cr.cluster()
 	defer stop()
-	if cr.fifo || len(cr.labels) > 0 { // Ordering keys need the same feature level as labels.
-		if _, err := cl.Labels(ctx, cr.mailbox); errors.Is(err, client.CodeUnsupported) {
-			return errUnsupportedOperation.errorf("FIFO queues, tags and attributes other than %s and %s require "+
-				"feature level 4. Upgrade all nodes. When no rollback is needed, have an operator run: sealmq "+
-				"upgrade finish --yes",
-				attrVisibility, attrRetention)
-		}
-	}
 	settings := append(client.BackOffSetting(redeliveryDelay, redeliveryDelay), client.FailuresSetting(mostFailures))
 	if cr.fifo {
 		settings = append(settings, client.ContinueOnDeadSetting(true))
@@ -140,10 +132,10 @@ func (cr *creation) createMailbox() error {
 
 // complete gives an existing mailbox of this identity what it lacks, and compares the queue with the request.
 func (cr *creation) complete() error {
-	s, err := cr.readAll(cr.address)
+	s, err := cr.read(cr.address)
 	if err == nil && !s.Own && s.Owner == cr.backend.Client().Principal() {
 		if err = cr.publishKeys(); err == nil {
-			s, err = cr.readAll(cr.address)
+			s, err = cr.read(cr.address)
 		}
 	}
 	if err != nil {
@@ -153,7 +145,7 @@ func (cr *creation) complete() error {
 		if err := cr.writeFirstLabels(); err != nil {
 			return err
 		}
-		if s, err = cr.readAll(cr.address); err != nil {
+		if s, err = cr.read(cr.address); err != nil {
 			return err
 		}
 	}
@@ -189,7 +181,7 @@ func (cr *creation) writeFirstLabels() error {
 	if err := cr.checkNewRedrive(cr.address, cr.given); err != nil {
 		return err
 	}
-	err = cr.updateLabels(cr.mailbox, func(labels map[string]string) error {
+	return cr.updateLabels(cr.mailbox, func(labels map[string]string) error {
 		if labels[modifiedLabel] == "" {
 			cr.markAuthor(labels, cr.given, cr.created)
 			maps.Copy(labels, cr.labels)
@@ -197,10 +189,6 @@ func (cr *creation) writeFirstLabels() error {
 		}
 		return nil
 	})
-	if len(cr.labels) == 0 && errors.Is(err, client.CodeUnsupported) {
-		return nil
-	}
-	return err
 }
 
 // differing returns an attribute from one of the sources that the queue has with another value than the request, or "".

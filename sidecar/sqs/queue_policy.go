@@ -82,7 +82,7 @@ func (c *call) checkUnenforced(q address, given values) error {
 	}
 	hasNoEffect := func(a attribute) bool { return a.unenforced && given[a.name] != "" && given[a.name] != a.initial }
 	if slices.ContainsFunc(attributes, hasNoEffect) {
-		c.messages.warnings.Warn("the Policy and the encryption attributes of an SQS queue are stored, but have no " +
+		c.warnings.Warn("the Policy and the encryption attributes of an SQS queue are stored, but have no " +
 			"effect: grants and the owner's keys decide who can send and read")
 	}
 	return nil

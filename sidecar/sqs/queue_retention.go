@@ -1,7 +1,6 @@
 package sqs
 
 import (
-	"errors"
 	"time"
 
 	"github.com/sealmq/sealmq/client"
@@ -23,14 +22,11 @@ func (c *call) applyRetention(mailbox string, before, after time.Duration) error
 		o.CountOnly = false
 		result, err = cl.ProlongMessages(c.ctx, mailbox, o)
 	}
-	switch {
-	case err != nil && !errors.Is(err, client.CodeUnsupported):
+	if err != nil {
 		return err
-	case err != nil && after > before:
-		c.messages.warnings.Warn("a longer retention period applies to waiting messages only from feature level 6. " +
-			"Set it again after sealmq upgrade finish")
-	case result.ExpireEarlier > 0:
-		c.messages.warnings.Warn("some messages expire before their queue's retention period ends, because their "+
+	}
+	if result.ExpireEarlier > 0 {
+		c.warnings.Warn("some messages expire before their queue's retention period ends, because their "+
 			"senders have set a TTL or no node can read them", "messages", result.ExpireEarlier)
 	}
 	return nil

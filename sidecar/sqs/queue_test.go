@@ -567,33 +567,14 @@ func (w queueWorld) testRedrivePolicy(t *testing.T) {
 		obj{"QueueUrl": "taken", "Attributes": pairs("RedrivePolicy", redriveTo("Failed", "3"))})
 }
 
-// Before "upgrade finish", the nodes refuse all requests for labels.
+// Labels that cannot be read are not taken for missing labels.
 func (w queueWorld) testWithoutLabels(t *testing.T) {
+	url := w.shop.create("older")
 	w.failGet.Store(uint32(wire.CodeUnsupported))
-	w.failPut.Store(uint32(wire.CodeUnsupported))
-	url := w.shop.create("older", "VisibilityTimeout", "0", "DelaySeconds", "0")
-	w.shop.set(url, "MessageRetentionPeriod", "60", "MaximumMessageSize", "1048576")
-	w.shop.has(url, "VisibilityTimeout", "0", "MessageRetentionPeriod", "60")
-	w.shop.ok("ListQueueTags", obj{"QueueUrl": url})
-	w.shop.ok("ListDeadLetterSourceQueues", obj{"QueueUrl": url})
-	for _, text := range []string{
-		w.shop.fails("UnsupportedOperation", "CreateQueue",
-			obj{"QueueName": "old.fifo", "Attributes": pairs("FifoQueue", "true")}),
-		w.shop.fails("UnsupportedOperation", "CreateQueue", obj{"QueueName": "old", "tags": pairs("a", "b")}),
-		w.shop.fails("UnsupportedOperation", "CreateQueue",
-			obj{"QueueName": "old", "Attributes": pairs("DelaySeconds", "1")}),
-		w.shop.fails("UnsupportedOperation", "SetQueueAttributes",
-			obj{"QueueUrl": url, "Attributes": pairs("DelaySeconds", "1", "VisibilityTimeout", "9")}),
-		w.shop.fails("UnsupportedOperation", "TagQueue", obj{"QueueUrl": url, "Tags": pairs("a", "b")}),
-	} {
-		if !strings.Contains(text, "upgrade finish") {
-			t.Errorf("the error does not say what to do: %s", text)
-		}
+	text := w.shop.fails("UnsupportedOperation", "GetQueueAttributes", obj{"QueueUrl": url})
+	if !strings.Contains(text, "upgrade finish") {
+		t.Errorf("the error does not say what to do: %s", text)
 	}
-	w.shop.fails("QueueDoesNotExist", "GetQueueUrl", obj{"QueueName": "old"})
-	w.shop.has(url, "VisibilityTimeout", "0")
-
-	// Labels that cannot be read for any other reason are not taken for missing labels.
 	w.failGet.Store(uint32(wire.CodeInternal))
 	w.shop.fails("InternalFailure", "GetQueueAttributes", obj{"QueueUrl": url})
 	w.shop.ok("DeleteQueue", obj{"QueueUrl": url})

@@ -101,7 +101,7 @@ func (c *call) pollQueue(in *receiveMessageInput, wanted selection, began time.T
 		poll.Wait = time.Until(until)
 		d, err := c.backend.Receive(c.ctx, q.mailbox, poll)
 		if e, ok := errors.AsType[*client.Error](err); ok && q.own && slices.Contains(refusals, e.Code) {
-			c.messages.warnings.Warn("an SQS receive got only messages that were refused", "code", e.Code)
+			c.warnings.Warn("an SQS receive got only messages that were refused", "code", e.Code)
 			break
 		}
 		if err != nil {
@@ -168,12 +168,7 @@ var refusals = []client.Code{client.CodeKeyChanged, client.CodeBadSeal, client.C
 // fails, the message comes again when its lease has ended, and is sorted out again.
 func (c *call) sortOut(q *queue, d *backend.Delivery, fit []incoming) []incoming {
 	messages := make([]incoming, 0, len(d.Messages))
-	var deleted []string
 	for i, m := range d.Messages {
-		if c.wasDeletedLate(q, m, d.Handles[i]) {
-			deleted = append(deleted, d.Handles[i])
-			continue
-		}
 		in := incoming{Message: m, handle: d.Handles[i], unfit: errLargeMessage}
 		if !m.IsLarge() {
 			in.content, in.unfit = contentOf(m)
@@ -185,8 +180,8 @@ func (c *call) sortOut(q *queue, d *backend.Delivery, fit []incoming) []incoming
 		messages = append(messages, in)
 	}
 	messages, moved := c.redrive(q, messages)
-	if done := append(deleted, moved...); len(done) > 0 {
-		c.backend.Ack(c.ctx, done...)
+	if len(moved) > 0 {
+		c.backend.Ack(c.ctx, moved...)
 	}
 	if fit == nil {
 		fit = messages[:0]
@@ -194,7 +189,7 @@ func (c *call) sortOut(q *queue, d *backend.Delivery, fit []incoming) []incoming
 	for i, m := range messages {
 		switch {
 		case m.unfit != nil:
-			c.messages.warnings.Warn("a message stays in its queue, because SQS cannot carry it", "seq", m.Seq,
+			c.warnings.Warn("a message stays in its queue, because SQS cannot carry it", "seq", m.Seq,
 				"error", m.unfit)
 			c.backend.Nack(c.ctx, []string{m.handle}, m.unfit.Error(), client.Delay(unfitDelay))
 		case slices.ContainsFunc(fit, func(other incoming) bool { return other.origin.id == m.origin.id }):

@@ -41,7 +41,7 @@ func (c *call) pollThroughOutage(in *receiveMessageInput, wanted selection) (any
 		if !c.emptyOnOutage {
 			return nil, err
 		}
-		c.messages.warnings.Warn("an SQS long poll ends empty because of an outage", "code", asAPIError(err).kind.name)
+		c.warnings.Warn("an SQS long poll ends empty because of an outage", "code", asAPIError(err).kind.name)
 		return empty{}, nil
 	}
 }

@@ -122,7 +122,7 @@ func (c *call) encodeMessages(q *queue, messages []incoming, wanted selection) r
 			m.sourceARN = c.arn(m.origin.source)
 		}
 		b = append(append(b, `{"MessageId":"`...), messageID(m.origin.id)...)
-		b = appendReceipt(append(b, `","ReceiptHandle":"`...), q.mailbox, m.ID, m.handle)
+		b = appendReceipt(append(b, `","ReceiptHandle":"`...), q.mailbox, m.handle)
 		b = append(appendContent(append(b, `",`...), m.incoming, wanted), ',')
 		b = append(appendSystemAttributes(b, m, wanted), ',')
 	}

@@ -30,7 +30,7 @@ const (
 	headerSent     = headerPrefix + "sent"
 	headerReceives = headerPrefix + "receives"
 
-	headerFirstReceive = headerPrefix + "first-receive" // Sidecars of version 0.3.0 do not set it.
+	headerFirstReceive = headerPrefix + "first-receive" // Stored copies may lack it.
 )
 
 // origin describes a message as it was first sent.
@@ -54,14 +54,14 @@ func (c *call) originOf(m *incoming) origin {
 		if err == nil && len(id) == len(m.ID) && h[headerSender] != "" {
 			first, err := strconv.ParseInt(h[headerFirstReceive], 10, 64)
 			if err != nil {
-				first = firstReceiveMillis(m.Message)
+				first = m.FirstReceived.UnixMilli()
 			}
 			return origin{client.MessageID(id), h[headerSender], sent, int(receives), h[headerSource], first}
 		}
 	}
 	return origin{
 		id: m.ID, sender: c.senderOf(m), sentMillis: m.SentAt.UnixMilli(),
-		firstReceiveMillis: firstReceiveMillis(m.Message),
+		firstReceiveMillis: m.FirstReceived.UnixMilli(),
 	}
 }
 
@@ -71,17 +71,6 @@ func (c *call) senderOf(m *incoming) string {
 		return cmp.Or(h[headerSender], m.Sender)
 	}
 	return m.Sender
-}
-
-// firstReceiveMillis returns the time of a message's first receive. Below feature level 5, that is an estimate.
-func firstReceiveMillis(m *client.Message) int64 {
-	switch {
-	case !m.FirstReceived.IsZero():
-		return m.FirstReceived.UnixMilli()
-	case m.Attempt > 1:
-		return m.StoredAt.UnixMilli()
-	}
-	return time.Now().UnixMilli()
 }
 
 // redrive copies the messages that were received too often to the dead-letter queue. It returns the other messages, and
@@ -128,7 +117,7 @@ func (c *call) redrive(q *queue, messages []incoming) (others []incoming, moved 
 
 // redriveFailed logs only the kind of the error, because its text may name a mailbox.
 func (c *call) redriveFailed(err error) {
-	c.messages.warnings.Warn("a message could not be moved to its dead-letter queue, and stays in its own queue. "+
+	c.warnings.Warn("a message could not be moved to its dead-letter queue, and stays in its own queue. "+
 		"Check that the queue in the RedrivePolicy exists, belongs to this identity, allows this queue and is not full",
 		"error", asAPIError(err).kind.name)
 }

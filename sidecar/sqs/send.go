@@ -107,10 +107,9 @@ func sequenceNumber(seq uint64) string { return fmt.Sprintf("%020d", seq) }
 // outgoing is a message on its way to the cluster.
 type outgoing struct {
 	backend.Outgoing
-	group   string        // empty in a standard queue
-	attempt *dedupAttempt // nil unless the sidecar keeps track of the deduplication ID
-	result  sendResult
-	err     error
+	group  string // empty in a standard queue
+	result sendResult
+	err    error
 }
 
 // prepare checks a message, and maps it to a SealMQ message.
@@ -154,7 +153,7 @@ func (c *call) prepare(q *queue, f *sendFields) (o outgoing) {
 		o.Options = append(o.Options, client.After(delay))
 	}
 	if q.fifo {
-		c.addGroup(&o, q, id)
+		o.addGroup(q, id)
 	}
 	o.result = sendResult{
 		MD5OfMessageBody:             checksum(f.MessageBody),
@@ -165,28 +164,17 @@ func (c *call) prepare(q *queue, f *sendFields) (o outgoing) {
 }
 
 // addGroup gives a message for a FIFO queue its ordering key and its deduplication ID.
-func (c *call) addGroup(o *outgoing, q *queue, dedupID string) {
+func (o *outgoing) addGroup(q *queue, dedupID string) {
 	scope := ""
 	if q.dedupPerGroup {
 		scope = o.group
 	}
-	id, now := newDedupID(q.mailbox, scope, dedupID), time.Now()
-	once := client.DedupID(string(id[:]))
-	if !q.clusterDecides || c.messages.dedup.remembers(id, now) {
-		o.attempt = new(c.messages.dedup.begin(id, now))
-		once = client.Key(o.attempt.key())
-	}
-	o.Options = append(o.Options, client.OrderKey(o.group), once)
+	sum := sha256.Sum256([]byte(q.mailbox + " " + scope + " " + dedupID)) // none of them can have a space
+	o.Options = append(o.Options, client.OrderKey(o.group), client.DedupID(string(sum[:16])))
 }
 
-// finish records the result of a send. A repeated deduplication ID is a success, even with another body.
-func (c *call) finish(o *outgoing, sent client.Sent, err error) {
-	if o.attempt != nil && errors.Is(err, client.CodeIDConflict) {
-		sent.Duplicate, err = true, nil
-	}
-	if e, ok := errors.AsType[*client.Error](err); ok && e.Outcome == client.Definite && o.attempt != nil {
-		c.messages.dedup.refused(*o.attempt)
-	}
+// finish records the result of a send.
+func (o *outgoing) finish(sent client.Sent, err error) {
 	if errors.Is(err, client.CodePredecessorFailed) {
 		err = predecessorFailed()
 	}
@@ -194,13 +182,6 @@ func (c *call) finish(o *outgoing, sent client.Sent, err error) {
 		return
 	}
 	o.result.MessageID = messageID(sent.ID)
-	switch {
-	case o.attempt == nil:
-	case sent.Duplicate:
-		sent.Seq = cmp.Or(sent.Seq, c.messages.dedup.repeated(*o.attempt))
-	default:
-		c.messages.dedup.stored(*o.attempt, sent.Seq)
-	}
 	if o.group != "" && sent.Seq != 0 { // a sender that may not see the mailbox's statistics does not learn it
 		o.result.SequenceNumber = sequenceNumber(sent.Seq)
 	}
@@ -224,7 +205,7 @@ func (c *call) sendMessage(in *sendMessageInput) (*sendResult, error) {
 	o := c.prepare(q, &in.sendFields)
 	if o.err == nil {
 		sent, err := c.backend.Send(c.ctx, q.mailbox, o.Body, o.Options...)
-		c.finish(&o, sent, err)
+		o.finish(sent, err)
 	}
 	return &o.result, o.err
 }
@@ -262,17 +243,12 @@ func (c *call) sendMessageBatch(in *batchInput[sendEntry]) (*batchOutput[sentEnt
 		failed := func(o outgoing) bool { return o.err != nil && o.group == all[i].group }
 		if all[i].err == nil && q.fifo && slices.ContainsFunc(all[:i], failed) {
 			all[i].err = predecessorFailed()
-			if all[i].attempt != nil {
-				c.messages.dedup.refused(*all[i].attempt)
-			}
 		}
 		if all[i].err == nil {
 			valid = append(valid, &all[i])
 		}
 	}
-	for len(valid) > 0 {
-		valid = c.sendRound(q, valid)
-	}
+	c.sendAll(q, valid)
 	errs := make([]error, len(all))
 	for i := range all {
 		errs[i] = all[i].err
@@ -282,27 +258,16 @@ func (c *call) sendMessageBatch(in *batchInput[sendEntry]) (*batchOutput[sentEnt
 	})
 }
 
-// sendRound sends messages in their order, and returns those that must be sent again. Below feature level 5, the
-// cluster refuses a repeated deduplication ID with another body, and with it the later messages of the group. For SQS
-// that is no failure, so these messages go into the next round.
-func (c *call) sendRound(q *queue, messages []*outgoing) (again []*outgoing) {
+// sendAll sends messages in their order, and records their results.
+func (c *call) sendAll(q *queue, messages []*outgoing) {
+	if len(messages) == 0 {
+		return
+	}
 	batch := make([]backend.Outgoing, len(messages))
 	for i, o := range messages {
 		batch[i] = o.Outgoing
 	}
-	var conflicts, failures []string // groups
 	for i, r := range c.backend.SendBatch(c.ctx, q.mailbox, batch) {
-		o := messages[i]
-		if errors.Is(r.Err, client.CodePredecessorFailed) && slices.Contains(conflicts, o.group) &&
-			!slices.Contains(failures, o.group) {
-			again = append(again, o)
-			continue
-		}
-		if c.finish(o, r.Sent, r.Err); o.err != nil {
-			failures = append(failures, o.group)
-		} else if r.Err != nil {
-			conflicts = append(conflicts, o.group)
-		}
+		messages[i].finish(r.Sent, r.Err)
 	}
-	return again
 }

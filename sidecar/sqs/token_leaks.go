@@ -49,7 +49,7 @@ func (c *call) checkTokenStays(f *sendFields) error {
 		return errInvalidParameterValue.errorf("the message contains the token of the sidecar's endpoint. Send the " +
 			"queue's name, or the URL that GetQueueUrl returns")
 	}
-	c.messages.warnings.Warn("a message contains the token of the SQS endpoint, with which its receiver can act as " +
+	c.warnings.Warn("a message contains the token of the SQS endpoint, with which its receiver can act as " +
 		"this identity. Start the sidecar with --sqs-plain-urls, and replace the token if it comes from a file")
 	return nil
 }

@@ -2,7 +2,6 @@ package sqs_test
 
 import (
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -47,19 +46,11 @@ func TestReceiptHandlesSignAfterARestart(t *testing.T) {
 			Name: "receipts", Settings: []client.Setting{client.OpensSetting(client.OpensReceipts)},
 		})
 		w.check(err)
-		for _, short := range []bool{false, true} {
-			w.post("billing", "jobs", "contract", client.ReceiptTo("receipts"))
-			got := w.sidecar("shop", func(c *sidecar.Config) { c.ShortHandles = short }).expect("contract", url)
-			handle := got[0].ReceiptHandle
-			if strings.Count(handle, ".") != 3 || strings.HasPrefix(handle, "s1._2RnA") == short {
-				t.Errorf("with short handles %v, the receipt handle is %s", short, handle)
-			}
-			w.remove(url, got...)
-			receipts, err := billing.ReceiveReceipts(t.Context(), "receipts", client.Wait(time.Minute))
-			if err != nil || len(receipts) != 1 || receipts[0].Proof == nil {
-				t.Fatalf("with short handles %v, there is no signed receipt: %v", short, err)
-			}
-			w.check(receipts[0].Ack(t.Context()))
+		w.post("billing", "jobs", "contract", client.ReceiptTo("receipts"))
+		w.remove(url, w.sidecar("shop").expect("contract", url)...)
+		receipts, err := billing.ReceiveReceipts(t.Context(), "receipts", client.Wait(time.Minute))
+		if err != nil || len(receipts) != 1 || receipts[0].Proof == nil {
+			t.Fatalf("there is no signed receipt: %v", err)
 		}
 	})
 }

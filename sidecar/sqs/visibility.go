@@ -55,17 +55,17 @@ func (c *call) changeVisibility(a address, f *visibilityFields) error {
 	if f.VisibilityTimeout == nil {
 		return missing("VisibilityTimeout")
 	}
-	r, err := parseReceipt(a.mailbox, f.ReceiptHandle)
+	handle, err := parseReceipt(a.mailbox, f.ReceiptHandle)
 	if err = cmp.Or(err, checkRange("VisibilityTimeout", f.VisibilityTimeout, 0, maxVisibilitySeconds)); err != nil {
 		return c.preferMissingQueue(a, err)[0]
 	}
 	if *f.VisibilityTimeout == 0 {
-		err = c.backend.Nack(c.ctx, []string{r.handle}, "")[0]
+		err = c.backend.Nack(c.ctx, []string{handle}, "")[0]
 	} else {
-		err = c.backend.Extend(c.ctx, time.Duration(*f.VisibilityTimeout)*time.Second, r.handle)[0]
+		err = c.backend.Extend(c.ctx, time.Duration(*f.VisibilityTimeout)*time.Second, handle)[0]
 	}
 	if errors.Is(err, client.CodeLeaseLost) {
-		return c.changeVisibilityLate(a, r, time.Duration(*f.VisibilityTimeout)*time.Second)
+		return c.changeVisibilityLate(a, handle, time.Duration(*f.VisibilityTimeout)*time.Second)
 	}
 	return err
 }

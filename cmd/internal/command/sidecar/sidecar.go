@@ -123,8 +123,6 @@ func NewCommand(a *cli.App) *cobra.Command {
 		"add the attribute sqs:inbox-key for SQS receivers that ask for all attributes")
 	flags.BoolVar(&cfg.SQSEmptyOnOutage, "sqs-empty-on-outage", false,
 		"let an SQS long poll end empty in an outage, for consumers that do not survive an error")
-	flags.BoolVar(&cfg.ShortHandles, "short-handles", false,
-		"hand out handles without a digest, during a rolling upgrade of sidecars")
 	flags.StringVar(&s.memory, "memory", "128MiB", "`SIZE` of the memory for the bodies of running requests")
 	flags.DurationVar(&cfg.Grace, "grace", sidecar.DefaultGrace,
 		"how long to serve sends and acks after SIGTERM, or after the program has exited")
