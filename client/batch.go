@@ -211,7 +211,7 @@ func newParcels(c *transport.Conn) transport.Packer { return &parcels{conn: c} }
 func (ps *parcels) Pack(buf []byte, start int, w transport.Waiter) ([]byte, bool) {
 	b, ok := w.(*batch)
 	frame := buf[start:]
-	if !ok || len(frame) > smallFrame || ps.conn.Hello.Capabilities&wire.CapSendMany == 0 {
+	if !ok || len(frame) > smallFrame {
 		return buf, false
 	}
 	i := slices.IndexFunc(ps.all, func(p *parcel) bool { return p.group == b.group })

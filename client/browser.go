@@ -174,9 +174,9 @@ func (b *browser) fetchPage(ctx context.Context) (*browsePage, error) {
 		b.stale = true
 		return b.fetchPage(ctx)
 	case err != nil && m.Bodies:
-		return nil, withOldest(errs.NotYet(c.explainDenial(b.box.name, wire.ActionPeek|wire.ActionStat, err)))
+		return nil, withOldest(c.explainDenial(b.box.name, wire.ActionPeek|wire.ActionStat, err))
 	case err != nil:
-		return nil, errs.NotYet(c.explainDenial(b.box.name, wire.ActionStat, err))
+		return nil, c.explainDenial(b.box.name, wire.ActionStat, err)
 	}
 	if page.reader != nil && !page.acceptSessions() {
 		if page.reader, err = b.freshReader(ctx); err != nil {

@@ -143,7 +143,7 @@ func Connect(ctx context.Context, opts Options) (*Client, error) {
 		Software: opts.describeSoftware(), Instance: opts.describeInstance(),
 		SessionWindow: sessionWindow, Lazy: opts.Lazy, GiveUpRefused: c.opts.GiveUpRefused, LookEvery: opts.lookEvery,
 		NewPacker: newParcels, OnEvent: c.emitTransport, Log: c.log, Rig: c.rig,
-		BeforeJoining: opts.Pins.store.NoteArrival,
+		BeforeJoining: opts.Pins.store.NoteArrival, AnyNodeVersion: opts.AnyNodeVersion,
 	})
 	c.ctx, c.link = c.transport.Context(), transport.NewLink(c.transport, c.forgetErased)
 	c.initKeys()

@@ -55,8 +55,7 @@ type PeekFilter struct {
 // for another principal, the peek permission. A message that cannot be opened is still listed, with the reason in
 // [StoredMessage.Err]. Messages that are past their TTL, such as old dead letters, are opened too.
 //
-// An error of the iteration itself is yielded last, with a nil message. While a cluster upgrade is unfinished, it is
-// [CodeUnsupported].
+// An error of the iteration itself is yielded last, with a nil message.
 func (c *Client) Peek(ctx context.Context, f PeekFilter) iter.Seq2[*StoredMessage, error] {
 	return c.browse(ctx, f.Mailbox, func(b *browser) (err error) {
 		if f.Limit < 0 {

@@ -91,10 +91,10 @@ func (c *Client) Destinations(ctx context.Context) (names []string, more bool, e
 	ctx, stop := pace.WithDeadline(ctx)
 	defer stop()
 	var page wire.MailboxListReply
-	err = errs.NotYet(c.retry(ctx, func(ctx context.Context) (err error) {
+	err = c.retry(ctx, func(ctx context.Context) (err error) {
 		page, err = fetchTopicPage(ctx, c.transport, ">", "")
 		return err
-	}))
+	})
 	var unused []string
 	for _, item := range page.Items {
 		if pinned, _ := c.opts.Pins.store.OwnerOf(item.Name); pinned != "" || item.Owner == c.Principal() {

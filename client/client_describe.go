@@ -21,11 +21,8 @@ type MailboxDescription struct {
 	Own bool
 	// Policy is what the owner's signed key record requires of messages. It is 0 if the mailbox has no keys.
 	Policy envelope.Policy
-	// Lease is the default lease (visibility timeout), and TTL is the retention period. Nodes of version 0.2.0
-	// report a TTL below 14 days as 14 days.
+	// Lease is the default lease (visibility timeout), and TTL is the retention period.
 	Lease, TTL time.Duration
-	// SQSRules reports whether the cluster supports [SQSRules], [DedupID] and [Message.Retake] for the mailbox.
-	SQSRules bool
 }
 
 // DescribeMailbox asks the cluster whether a mailbox exists, and returns its description. The send permission is
@@ -66,6 +63,6 @@ func (c *Client) describeMailbox(ctx context.Context, name string, owner *pinsto
 	}
 	return MailboxDescription{
 		ID: known.Ref.ID, Owner: known.Owner, Own: known.Record != nil && c.self.IsSubjectOf(known.Record.Owner()),
-		Lease: known.Lease, TTL: cmp.Or(known.ShortTTL, known.TTL), SQSRules: known.SQSRules, Policy: policy,
+		Lease: known.Lease, TTL: cmp.Or(known.ShortTTL, known.TTL), Policy: policy,
 	}, nil
 }

@@ -50,8 +50,7 @@ type Ensured struct {
 // principal needs the manage permission for the names. Until it is closed, the client renews the keys of these
 // mailboxes in the background, so they keep accepting messages even if nobody receives from them.
 //
-// A new mailbox gets [KeysLastYearSetting], unless its spec has keys-last or keys=local, or the cluster is below
-// feature level 5.
+// A new mailbox gets [KeysLastYearSetting], unless its spec has keys-last or keys=local.
 //
 // A missing mailbox keeps the policy, keys=local and the lack of that year from the last one with its name, unless that
 // was deleted with this key store or the spec has MustBeNew. Otherwise a node could undo them by hiding the mailbox.
@@ -143,14 +142,6 @@ type ensureCall struct {
 // ensureBatch creates or completes mailboxes of one group, and records the result of each.
 func (e *ensureCall) ensureBatch(ctx context.Context, all []wantedMailbox) {
 	left, err := e.ensureTogether(ctx, all)
-	if errs.Is(err, CodeUnsupported) {
-		e.ensureStepByStep(ctx, left[0]) // which waits for a cluster that is only too new
-		left, err = e.ensureTogether(ctx, left[1:])
-	}
-	if errs.Is(err, CodeUnsupported) {
-		pace.SeveralAtOnce(left, func(w wantedMailbox) { e.ensureStepByStep(ctx, w) })
-		return
-	}
 	for _, w := range left {
 		w.Err = e.c.explainDenial(w.Name, wire.ActionManage, err)
 	}
@@ -159,9 +150,6 @@ func (e *ensureCall) ensureBatch(ctx context.Context, all []wantedMailbox) {
 // ensureTogether looks up all mailboxes with one request, and creates the missing ones with another. It returns the
 // mailboxes that its error applies to.
 func (e *ensureCall) ensureTogether(ctx context.Context, all []wantedMailbox) (left []wantedMailbox, err error) {
-	if e.c.transport.Hello().Capabilities&wire.CapEnsure == 0 {
-		return all, errs.New(CodeUnsupported, nil, "")
-	}
 	if slices.ContainsFunc(all, func(w wantedMailbox) bool { return !w.spec.MustBeNew }) {
 		if all, err = e.completeExisting(ctx, all); err != nil {
 			return all, err
@@ -225,7 +213,6 @@ func (e *ensureCall) createMailboxes(ctx context.Context, all []wantedMailbox) (
 	}
 	results, err := e.sendRequest(ctx, &m)
 	var made, unused []*creation
-	var again []wantedMailbox
 	for i, k := range keys {
 		switch {
 		case err != nil:
@@ -236,10 +223,6 @@ func (e *ensureCall) createMailboxes(ctx context.Context, all []wantedMailbox) (
 			continue
 		case results[i].Code == wire.CodeExists && !k.spec.MustBeNew:
 			left = append(left, k.wantedMailbox)
-		case k.defaultYear && errs.Is(e.refusalError(k.wantedMailbox, results[i]), CodeUnsupported):
-			short := *k.spec // The cluster may be below feature level 5.
-			short.ShortKeysByDefault = true
-			again = append(again, wantedMailbox{&short, k.Ensured})
 		default:
 			k.Err = e.refusalError(k.wantedMailbox, results[i])
 		}
@@ -251,10 +234,7 @@ func (e *ensureCall) createMailboxes(ctx context.Context, all []wantedMailbox) (
 	}
 	c.noteCreated(made)
 	c.dropFirstKeys(unused)
-	if len(again) > 0 {
-		again, err = e.createMailboxes(ctx, again)
-	}
-	return append(left, again...), err
+	return left, err
 }
 
 // sendRequest sends a request to ensure mailboxes, and returns a result for each of its items.
@@ -333,35 +313,12 @@ func (s *MailboxSpec) checkCompatible(box *mailbox, known *resolved) error {
 	return nil
 }
 
-// ensureStepByStep creates or completes a mailbox in a cluster that cannot do so in one request.
-func (e *ensureCall) ensureStepByStep(ctx context.Context, w wantedMailbox) {
-	defer e.answered()
-	settings := w.spec.settings()
-	w.ID, w.Err = e.c.createStepByStep(ctx, w.Name,
-		createOptions{policy: w.spec.policy(), settings: settings, spec: w.spec})
-	w.Created = w.Err == nil
-	if w.spec.MustBeNew || !errs.Is(w.Err, CodeExists) {
-		return
-	}
-	var there wire.ResolveReply // as the node says it: a stranger who has the name is not pinned
-	w.Err = e.c.callSlot(ctx, wire.SlotOf(w.Name), &wire.Resolve{Name: w.Name}, &there)
-	switch {
-	case w.Err != nil:
-	case there.Owner != e.c.Principal():
-		w.Err = e.refusalError(w, wire.MailboxEnsured{Code: wire.CodeExists})
-	default:
-		w.Err = e.completeMailbox(ctx, w, len(settings) > 0)
-	}
-}
-
 // creation is a mailbox that is about to be created.
 type creation struct {
 	wantedMailbox
 	mailboxkeys.FirstKeys
 	policy   envelope.Policy // with the choices that the mailbox inherits
 	settings []Setting       // likewise
-
-	defaultYear bool // settings has keys-last=1y only by default
 }
 
 // storeFirstKeys makes keys for mailboxes and puts them into the key store. It leaves out those that get an error.
@@ -376,7 +333,7 @@ func (c *Client) storeFirstKeys(ctx context.Context, all []wantedMailbox, now ma
 			k.policy, k.settings = c.keys.AddInheritedChoices(k.Name, k.policy, k.settings)
 		}
 		if c.allowsDefaultYear(k.spec, k.settings) {
-			k.settings, k.defaultYear = mailboxkeys.AddDefaultYear(k.settings)
+			k.settings = mailboxkeys.AddDefaultYear(k.settings)
 		}
 	})
 	for _, k := range keys {

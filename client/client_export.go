@@ -150,7 +150,7 @@ func (c *Client) describeForExport(ctx context.Context, o *TransferOptions, name
 	}
 	// This request only checks that the client may peek.
 	if err := c.callSlot(ctx, box.slot, &wire.Peek{Mailbox: m.Ref()}, &wire.PeekReply{}); err != nil {
-		return nil, errs.NotYet(err)
+		return nil, err
 	}
 	before, err := box.newestRecord()
 	if err != nil {
@@ -180,7 +180,7 @@ func (c *Client) describeForExport(ctx context.Context, o *TransferOptions, name
 		}
 		return nil, e
 	}
-	if m.Labels, err = box.fetchLabelsIfAny(ctx, m.Info.ID); err != nil {
+	if m.Labels, err = box.fetchLabelsOf(ctx, m.Info.ID); err != nil {
 		return nil, err
 	}
 	// Keys that are to stay with their owner are kept even from a thief of the identity.

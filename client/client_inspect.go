@@ -26,7 +26,7 @@ type DeadMessage struct {
 	// them. The message became a dead letter at LastFailed.
 	FirstFailed, LastFailed time.Time
 	Mailbox                 string    // the mailbox that contains the message
-	ID                      MessageID // zero if the node is of version 0.2.0, or cannot read the message
+	ID                      MessageID // zero if the node cannot read the message
 }
 
 // DeadFilter selects the dead letters that [Client.DeadMessages] lists.
@@ -86,7 +86,7 @@ func (c *Client) fetchDeadPage(ctx context.Context, mailbox string, after uint64
 	m := &wire.DeadList{Name: mailbox, After: after, Limit: uint32(limit)}
 	var reply wire.DeadListReply
 	if err := c.callSlot(ctx, box.slot, m, &reply); err != nil {
-		return nil, 0, errs.NotYet(c.explainDenial(mailbox, wire.ActionStat, err))
+		return nil, 0, c.explainDenial(mailbox, wire.ActionStat, err)
 	}
 	for i := range reply.Items {
 		it := &reply.Items[i]
@@ -109,12 +109,6 @@ type Requeued struct {
 	// Expired counts the requeued messages whose TTL has already passed. The expiry time is sealed by the sender and
 	// cannot change, so only receivers with the [Expired] option accept these messages.
 	Expired int
-	// Shortened counts the requeued messages that will be deleted when the dead-keep period ends, although their TTL is
-	// longer. This happens only while a cluster upgrade is unfinished.
-	Shortened int
-	// Uncounted reports that a node of version 0.2.0 handled the request. That version shortens TTLs and reports
-	// neither Expired nor Shortened.
-	Uncounted bool
 }
 
 // Requeue moves dead letters back into their mailbox for redelivery, like a redrive in SQS. The messages keep their
@@ -125,9 +119,8 @@ type Requeued struct {
 // manage permission.
 func (c *Client) Requeue(ctx context.Context, mailbox string, seqs ...uint64) (r Requeued, err error) {
 	r.Messages, err = c.moveDead(ctx, mailbox, false, seqs, func(reply *wire.LeaseReply) {
-		expired, shortened, ok := reply.Requeued()
-		r.Expired, r.Shortened = r.Expired+int(expired), r.Shortened+int(shortened)
-		r.Uncounted = r.Uncounted || !ok && countAccepted(reply) > 0
+		expired, _, _ := reply.Requeued()
+		r.Expired += int(expired)
 	})
 	return r, err
 }
@@ -174,7 +167,7 @@ type ScheduledMessage struct {
 	Stored  time.Time
 	Expires time.Time // when the message is deleted if it has not been acknowledged
 	Bytes   int       // stored size
-	ID      MessageID // zero if the node is of version 0.2.0, or cannot read the message
+	ID      MessageID // zero if the node cannot read the message
 }
 
 // ScheduledFilter selects the delayed messages that [Client.ScheduledMessages] lists.
@@ -206,7 +199,7 @@ func (c *Client) fetchScheduledPage(ctx context.Context, m *wire.ScheduledList,
 	}
 	var reply wire.ScheduledListReply
 	if err := c.callSlot(ctx, box.slot, m, &reply); err != nil {
-		return nil, next, errs.NotYet(c.explainDenial(m.Name, wire.ActionStat, err))
+		return nil, next, c.explainDenial(m.Name, wire.ActionStat, err)
 	}
 	for i := range reply.Items {
 		it := &reply.Items[i]
@@ -251,7 +244,7 @@ func (c *Client) CancelSent(ctx context.Context, mailbox string, ids ...MessageI
 		}
 		var reply wire.LeaseReply
 		if err := c.callSlot(ctx, box.slot, m, &reply); err != nil {
-			return n, errs.NotYet(c.explainDenial(mailbox, wire.ActionSend, err))
+			return n, c.explainDenial(mailbox, wire.ActionSend, err)
 		}
 		n += countAccepted(&reply)
 	}
@@ -292,7 +285,7 @@ func (c *Client) fetchUploadPage(ctx context.Context, m *wire.UploadList,
 	}
 	var reply wire.UploadListReply
 	if err := c.callSlot(ctx, box.slot, m, &reply); err != nil {
-		return nil, 0, errs.NotYet(c.explainDenial(m.Name, wire.ActionStat, err))
+		return nil, 0, c.explainDenial(m.Name, wire.ActionStat, err)
 	}
 	for _, it := range reply.Items {
 		all = append(all, UnfinishedUpload{

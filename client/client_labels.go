@@ -22,7 +22,6 @@ const (
 // Labels verifies the signature against the mailbox's pinned owner, and pins the owner on first contact as a send does.
 // If the labels do not verify, it fails with [CodeBadSeal]. It refuses labels that are older than those that this
 // client has already seen, but a node can withhold labels or serve older ones to a client that has just started.
-// Labels fails with [CodeUnsupported] until the cluster has feature level 4.
 func (c *Client) Labels(ctx context.Context, name string) (labels map[string]string, err error) {
 	err = c.retryOnLabels(ctx, name, func(ctx context.Context, b *mailbox) (err error) {
 		labels, err = b.readLabels(ctx)

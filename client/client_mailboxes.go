@@ -13,7 +13,6 @@ import (
 
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/pace"
-	"github.com/sealmq/sealmq/client/internal/pinstore"
 	"github.com/sealmq/sealmq/client/internal/transport"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/wire"
@@ -53,7 +52,7 @@ type Mailbox struct {
 	// [Client.ExplainMailbox] names them. A mailbox with [StrictOrderSetting] counts its waiting messages as Ready.
 	Behind, HeldKeys uint64
 	// OwnerKey is the identity key of the key record, for diagnosis. It is not verified, and is zero if there is no
-	// record or the node is older than version 0.5.0.
+	// record.
 	OwnerKey [32]byte
 	// RateTooLow means that messages may expire before the delivery rate lets them be delivered. Only
 	// [Client.ShowMailbox] and [Client.SetMailbox] set it.
@@ -93,7 +92,6 @@ type CreateOption func(*createOptions)
 
 type createOptions struct {
 	noKeys   bool
-	spec     *MailboxSpec // nil with noKeys
 	policy   envelope.Policy
 	settings []Setting
 }
@@ -127,7 +125,7 @@ func (c *Client) CreateMailbox(ctx context.Context, name string, opts ...CreateO
 	defer stop()
 	var err error
 	if o.noKeys {
-		_, err = c.createStepByStep(ctx, name, o)
+		err = c.createWithoutKeys(ctx, name, o.settings)
 	} else {
 		_, err = c.EnsureMailboxes(ctx,
 			MailboxSpec{Name: name, Policy: o.policy, Settings: o.settings, MustBeNew: true})
@@ -156,44 +154,24 @@ func (c *Client) checkMayOwn() error {
 	return nil
 }
 
-// createStepByStep creates a mailbox, and then gives it its settings and keys. All nodes know these requests.
-func (c *Client) createStepByStep(ctx context.Context, name string, o createOptions) (id [16]byte, err error) {
+// createWithoutKeys creates a mailbox without keys, and then gives it its settings.
+func (c *Client) createWithoutKeys(ctx context.Context, name string, settings []Setting) error {
 	box, err := c.mailbox(name)
 	if err != nil {
-		return id, err
+		return err
 	}
-	results, err := c.createKeyless(ctx, []string{name})
-	if err == nil {
-		id, err = results[0].ID, results[0].Err
-	}
+	results, err := c.CreateMailboxes(ctx, []string{name})
 	if err != nil {
-		return id, err
+		return err
 	}
-	defaultYear := !o.noKeys && c.allowsDefaultYear(o.spec, o.settings)
-	if o.noKeys || !o.spec.inheritsChoices() {
-		c.keys.ForgetNames(name)
+	created := results[0]
+	if created.Err != nil || len(settings) == 0 {
+		return created.Err
 	}
-	if len(o.settings) > 0 { // before there are keys, and so before anybody can send
-		if err := box.keys.ChooseSettings(ctx, id, o.settings); err != nil {
-			return id, box.deleteIncomplete(ctx, id, err)
-		}
+	if err := box.keys.ChooseSettings(ctx, created.ID, settings); err != nil {
+		return box.deleteIncomplete(ctx, created.ID, err)
 	}
-	if !o.noKeys {
-		known, err := box.resolve(ctx, 0)
-		if err == nil {
-			_, err = box.keys.RotateIfDue(ctx, known, o.policy)
-		}
-		if err != nil {
-			return id, box.failWithoutKeys(ctx, id, err)
-		}
-	}
-	if defaultYear {
-		if err := box.keys.ChooseDefaultYear(ctx, id, o.settings); err != nil {
-			c.warn(name, "a new mailbox closes after 30 idle days unless you set keys-last=1y: %v",
-				pinstore.Nameless(err))
-		}
-	}
-	return id, nil
+	return nil
 }
 
 // cleanUpWithin limits the time for deleting a mailbox that could not be completed.

@@ -71,15 +71,14 @@ func TestRepeatedAdministration(t *testing.T) {
 		if m.Owner != "bob" || m.RecordVersion != 1 || m.ID == [16]byte{} {
 			t.Errorf("%+v", m)
 		}
-		f.mu.Lock()
-		f.keepsKeys = false // so mailboxes are created step by step
-		f.mu.Unlock()
 		first(wire.TypeMailboxCreate)
 		if _, err := bob.CreateMailbox(ctx, "bare", NoKeys()); err != nil {
 			t.Error(err)
 		}
 		first(wire.TypeKeyRecordPublish)
-		if m := mustCreate(t, bob, "box2"); m.RecordVersion != 1 {
+		mustCreate(t, bob, "box2", NoKeys())
+		surely(bob.Receive(ctx, "box2"))
+		if m := surely(bob.ShowMailbox(ctx, "box2")); m.RecordVersion != 1 {
 			t.Errorf("%+v", m)
 		}
 		if own, err := bob.OwnMailboxes(ctx); err != nil || !slices.Equal(own, []string{"box", "box2"}) {
@@ -288,34 +287,6 @@ func TestManyMailboxesTakeFewRequests(t *testing.T) {
 	}
 	if err := store.store.Reseal(true); err != nil {
 		t.Errorf("with a file that a crash has left empty: %v", err)
-	}
-}
-
-// Nodes of the first release do not know the request, and newer ones refuse it until the upgrade is finished.
-func TestEnsureInOlderClusters(t *testing.T) {
-	for _, caps := range []wire.Capabilities{0, wire.CapEnsure} {
-		f := newFake(t, 1)
-		f.mu.Lock()
-		f.caps, f.keepsKeys = caps, false
-		f.mu.Unlock()
-		alice, bob := f.client(t, "alice"), f.client(t, "bob")
-		mustCreate(t, alice, "box.0")
-		mustCreate(t, bob, "box.1", NoKeys())
-		for _, first := range []bool{true, false} {
-			results, err := bob.EnsureMailboxes(t.Context(), someSpecs(5)...)
-			if !errs.Is(err, CodeExists) {
-				t.Error(err)
-			}
-			for i, r := range results[1:] {
-				if r.Err != nil || r.Created != (first && i > 0) || r.Changed != (first && i == 0) {
-					t.Errorf("%+v", r)
-				}
-				mustSend(t, alice, r.Name, "x")
-			}
-		}
-		if rings, _ := files.Glob(dirOf(bob.opts.KeyStore), "*.keys"); len(rings) != 4 {
-			t.Errorf("%d keyrings", len(rings))
-		}
 	}
 }
 

@@ -29,8 +29,7 @@ type ProlongResult struct {
 }
 
 // ProlongMessages gives the waiting messages of a mailbox its present TTL, counted from when they were stored. Call it
-// after [Client.SetMailbox] has raised the TTL. The principal must own the mailbox or have the manage permission, and
-// the cluster must be at feature level 6.
+// after [Client.SetMailbox] has raised the TTL. The principal must own the mailbox or have the manage permission.
 //
 // No message outlives the expiry time that its sender has sealed, which is the sender's own TTL, and otherwise 14 days
 // or the longer TTL that the mailbox had then. Expired, dead and retained messages do not change, and no life gets
@@ -67,5 +66,5 @@ func (c *Client) ProlongMessages(ctx context.Context, mailbox string, o ProlongO
 func (c *Client) askAsManager(ctx context.Context, box *mailbox, timeout time.Duration, m, reply wire.Message) error {
 	ctx, stop := context.WithTimeout(ctx, cmp.Or(timeout, pace.DefaultTimeout))
 	defer stop()
-	return errs.NotYet(c.explainDenial(box.name, wire.ActionManage, c.callSlot(ctx, box.slot, m, reply)))
+	return c.explainDenial(box.name, wire.ActionManage, c.callSlot(ctx, box.slot, m, reply))
 }

@@ -471,8 +471,7 @@ func (c *Client) queueVerdict(key settleKey, op settleOp) {
 	}
 }
 
-// reportDeadLetter logs that a message became a dead letter, and emits an [EventDead]. m
-// and cause may be nil.
+// reportDeadLetter logs that a message became a dead letter, and emits an [EventDead]. m and cause may be nil.
 func (c *Client) reportDeadLetter(mailbox string, seq uint64, m *Message, cause error) {
 	e := errs.New(CodeDead, cause, "message %d was moved to the dead-letter queue", seq)
 	e.Hint = "To redeliver it, run: sealmq dead requeue MAILBOX NUMBER"

@@ -26,6 +26,14 @@ func pair(t *testing.T, f *fakeCluster) (alice, bob *Client) {
 	return alice, bob
 }
 
+// localPair is like pair, with a mailbox that has keys=local.
+func localPair(t *testing.T, f *fakeCluster) (alice, bob *Client) {
+	t.Helper()
+	alice, bob = f.client(t, "alice"), f.client(t, "bob")
+	mustCreate(t, bob, "box", With(KeysSetting(false)))
+	return alice, bob
+}
+
 // watchedPair is like pair, and also returns the errors that bob's events have reported so far.
 func watchedPair(t *testing.T, f *fakeCluster) (alice, bob *Client, told func() []error) {
 	t.Helper()

@@ -78,7 +78,7 @@ func liveThroughARestore(t *testing.T, nodes []string) {
 	saved, last := next("saved"), next("lost")
 
 	for _, closedFor := range []time.Duration{40 * time.Second, 0} { // longer than any attempt lasts
-		f.change(func() { f.notOpen = true })
+		f.change(func() { f.refusal = notOpen })
 		f.restore(backup, nodes...)
 		ctx, cancel := context.WithTimeout(t.Context(), closedFor+time.Minute)
 		defer cancel()
@@ -90,7 +90,7 @@ func liveThroughARestore(t *testing.T, nodes []string) {
 			}
 			time.Sleep(closedFor - pace.DefaultTimeout)
 		}
-		f.change(func() { f.notOpen = false })
+		f.change(func() { f.refusal = nil })
 		if _, err := waiting.Wait(ctx); err != nil {
 			t.Fatal(err)
 		}
@@ -125,13 +125,13 @@ func TestClosedClusterIsAskedRarely(t *testing.T) {
 		bob := connect(t, o)
 		mustCreate(t, bob, "box")
 		next := subscribed(t, bob)
-		f.change(func() { f.notOpen = true })
+		f.change(func() { f.refusal = notOpen })
 		f.restore(f.backup())
 		time.Sleep(12 * time.Minute)
 		if n := dials.Load(); n > 170 {
 			t.Errorf("%d handshakes in 12 minutes", n)
 		}
-		f.change(func() { f.notOpen = false })
+		f.change(func() { f.refusal = nil })
 		mustSend(t, bob, "box", "open")
 		next("open")
 	})
@@ -234,3 +234,6 @@ func receiveBody(t *testing.T, c *Client, body string) *Message {
 	}
 	return ms[0]
 }
+
+// notOpen is how the nodes of a restored cluster refuse a hello until an operator opens it.
+var notOpen = &wire.Failure{Code: wire.CodeUnavailable, Detail: "not open"}

@@ -19,10 +19,10 @@ const resumedLease = 30 * time.Second
 //
 // Resume fails with [CodeLeaseLost] if the message is not leased. It cannot tell whether the message was delivered
 // again under a newer handle; settling it then fails with that code. Resume needs the same permissions as
-// [Client.Peek], and fails with [CodeUnsupported] while a cluster upgrade is unfinished.
+// [Client.Peek].
 //
 // A handle contains the message's [Message.Digest], and Resume fails with [CodeLeaseLost] if the nodes return any other
-// message. A handle of version 0.3.0 or earlier has no digest, so the nodes decide which message it stands for.
+// message.
 func (c *Client) Resume(ctx context.Context, mailbox, handle string) (*Message, error) {
 	m, err := c.findByHandle(ctx, mailbox, handle, StateLeased)
 	if m == nil && err == nil {
@@ -50,6 +50,10 @@ func (c *Client) findByHandle(ctx context.Context, mailbox, handle string, state
 	if err != nil {
 		return nil, err
 	}
+	_, digest := wire.CutHandle(handle)
+	if digest == "" {
+		return nil, errs.New(CodeBadRequest, nil, "the handle is incomplete: it lacks the digest of its message")
+	}
 	b := &browser{left: 1, request: wire.Browse{From: h.Seq, Before: h.Seq + 1, Bodies: true}}
 	if b.box, err = c.mailbox(mailbox); err != nil {
 		return nil, err
@@ -72,8 +76,7 @@ func (c *Client) findByHandle(ctx context.Context, mailbox, handle string, state
 		return nil, stored.Err
 	}
 	m := stored.Message
-	_, digest := wire.CutHandle(handle)
-	if digest != "" && m.Digest() != digest {
+	if m.Digest() != digest {
 		e := errs.New(CodeLeaseLost, nil, "the cluster has another message under the handle's sequence number")
 		e.Hint = "If the handle is unchanged and the mailbox was not imported again, notify the operator: a node " +
 			"may be compromised"

@@ -12,8 +12,8 @@ import (
 // the delay of [NotNow] or [Delay]. The messages keep their counts of attempts and failures.
 //
 // Other sequence numbers are ignored, including those of dead letters and of messages that were sent with [After] or
-// [At] and are not due yet. The principal must own the mailbox or have the manage permission, and the cluster must be
-// at feature level 7. The count lacks the messages of a request whose reply was lost.
+// [At] and are not due yet. The principal must own the mailbox or have the manage permission. The count lacks the
+// messages of a request whose reply was lost.
 func (c *Client) RetryNow(ctx context.Context, mailbox string, seqs ...uint64) (retried int, err error) {
 	seqs = slices.DeleteFunc(slices.Clone(seqs), func(seq uint64) bool { return seq == 0 })
 	slices.Sort(seqs)

@@ -120,7 +120,7 @@ func MaxBackOffSetting(d time.Duration) Setting { return millisSetting(wire.Sett
 
 // RetryInTurnsSetting sets whether messages that keep coming back take turns with the others (retry-order=turns), or go
 // first because they are older (retry-order=oldest, the default). With turns, jobs that are postponed with [NotNow] or
-// keep failing cannot starve the jobs behind them. It needs feature level 7.
+// keep failing cannot starve the jobs behind them.
 func RetryInTurnsSetting(turns bool) Setting {
 	if turns {
 		return Setting{Setting: wire.SettingRetryOrder, Value: wire.RetryOrderTurns}
@@ -129,12 +129,12 @@ func RetryInTurnsSetting(turns bool) Setting {
 }
 
 // MaxLeasedSetting limits how many messages all receivers of the mailbox have leased at a time, and 0 removes the
-// limit. It is no lock, because a worker that is cut off can continue after its lease. It needs feature level 7.
+// limit. It is no lock, because a worker that is cut off can continue after its lease.
 func MaxLeasedSetting(n uint64) Setting { return Setting{Setting: wire.SettingMaxLeased, Value: n} }
 
 // DeliveryRateSetting limits the deliveries to all receivers of the mailbox to n in each period, and an n of 0 removes
 // the limit. Retries count too. The rate is rounded down to a whole number per hour, and the range is from one an hour
-// to a million a second. A burst is at most a tenth of a second's deliveries, or one. It needs feature level 7.
+// to a million a second. A burst is at most a tenth of a second's deliveries, or one.
 func DeliveryRateSetting(n uint64, period time.Duration) Setting {
 	s := Setting{Setting: wire.SettingDeliveryRate}
 	if n == 0 {
@@ -193,7 +193,7 @@ func KeysSetting(inCluster bool) Setting {
 // (keys-last=ttl), in place of 30 days. It needs a TTL above 30 days, and only the owner can change it.
 //
 // That has a price. All messages that arrive in that time are sealed to one key, and a compromised node can offer a
-// stolen key to new senders for that long. Senders of version 0.2.0 and older still stop after 30 days.
+// stolen key to new senders for that long.
 func KeysLastSetting(untilTTL bool) Setting {
 	if untilTTL {
 		return Setting{Setting: wire.SettingKeysLast, Value: wire.KeysLastTTL}
@@ -202,8 +202,8 @@ func KeysLastSetting(untilTTL bool) Setting {
 }
 
 // KeysLastYearSetting lets a mailbox accept messages for up to a year while its owner is away (keys-last=1y), whatever
-// its TTL is. It has the price of [KeysLastSetting], which also turns it off. It needs feature level 5.
-// It is the default for new mailboxes with keys=cluster.
+// its TTL is. It has the price of [KeysLastSetting], which also turns it off. It is the default for new mailboxes with
+// keys=cluster.
 func KeysLastYearSetting() Setting {
 	return Setting{Setting: wire.SettingKeysLast, Value: wire.KeysLastYear}
 }

@@ -7,7 +7,7 @@ import (
 )
 
 // IsInClockHold reports whether the group of a mailbox is in a clock hold, in which delayed messages and retries do not
-// become due. It needs no permission. Nodes that are too old to tell report no hold.
+// become due. It needs no permission.
 func (c *Client) IsInClockHold(ctx context.Context, mailbox string) (bool, error) {
 	box, err := c.mailbox(mailbox)
 	if err != nil {

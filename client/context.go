@@ -29,8 +29,7 @@ type Context struct {
 	CA       string            // path of the CA certificates that verify the nodes' certificates
 	Identity string            // path of the identity's directory, with its keys, certificate and pins
 	Nodes    map[string]string // addresses (host:port) by node name; may be empty if Address is set
-	// Address is an optional host:port at which any node of the cluster may respond. See [Options.Address]. Clients of
-	// version 0.2.0 or earlier refuse a context that has it.
+	// Address is an optional host:port at which any node of the cluster may respond. See [Options.Address].
 	Address string
 
 	path  string

@@ -198,7 +198,7 @@ func TestRefusalNamesTheRight(t *testing.T) {
 	}
 }
 
-// An operator, which can have no keys, creates no mailbox. A mailbox whose keys are refused is deleted again.
+// An operator, which can have no keys, creates no mailbox.
 func TestMailboxWithoutRightToKeys(t *testing.T) {
 	f := newFake(t, 1)
 	id, err := envelope.NewIdentity("admin")
@@ -216,20 +216,6 @@ func TestMailboxWithoutRightToKeys(t *testing.T) {
 		!strings.Contains(e.Detail, "keys") || !strings.Contains(e.Hint, "SERVICE_FILE mailbox create") {
 		t.Errorf("%v", err)
 	}
-	bob := f.client(t, "bob")
-	f.mu.Lock()
-	f.keepsKeys = false // so mailboxes are created step by step
-	f.mu.Unlock()
-	f.onRequest(nth(wire.TypeKeyRecordPublish, 1, fault{failure: refuseWith(wire.CodePermissionDenied)}))
-	_, err = bob.CreateMailbox(ctx, "box")
-	if e := asErrorOrNil(err); e == nil ||
-		!strings.Contains(e.Detail, "bob has no grant for keys; the new mailbox was deleted") {
-		t.Errorf("%v", err)
-	}
-	if _, err := bob.ShowMailbox(ctx, "box"); !errs.Is(err, CodeNotFound) {
-		t.Errorf("what is left: %v", err)
-	}
-	mustCreate(t, bob, "box")
 }
 
 func TestCreatedMailboxesAreNamed(t *testing.T) {
@@ -378,15 +364,8 @@ func TestRefusedIsGivenBackFirst(t *testing.T) {
 func TestRequestThatAnOlderNodeDoesNotKnow(t *testing.T) {
 	e := errs.FromFailure(&wire.Failure{Code: wire.CodeUnsupported, Detail: "this node does not serve type_107"})
 	if text := e.Error(); !strings.Contains(text, "older version") || !strings.Contains(text, "backup_status") ||
-		!strings.Contains(e.Hint, "sealmq upgrade status") {
+		!strings.Contains(e.Hint, "sealmq upgrade finish") {
 		t.Error(text)
-	}
-}
-
-func TestSettingValueThatAnOlderNodeDoesNotKnow(t *testing.T) {
-	e := errs.FromCode(wire.CodeBadRequest, 0, "keys-last must be from 1 to 1")
-	if e.Code != CodeUnsupported || e.Outcome != Definite || !strings.Contains(e.Hint, "sealmq upgrade finish") {
-		t.Error(e)
 	}
 }
 

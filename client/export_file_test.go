@@ -163,7 +163,7 @@ func TestImportNamesIncompleteMessages(t *testing.T) {
 		linkedItem(1, 1, "a"), linkedItem(3, 1, "abc"), linkedItem(4, 1, "abc."), linkedItem(5, 2, "a"),
 		linkedItem(6, 2, "X."),
 	}}
-	in := &importer{o: &TransferOptions{}, counts: &Transfer{}, contents: export.NewContents(false), whole: true}
+	in := &importer{o: &TransferOptions{}, counts: &Transfer{}, contents: export.NewContents(false)}
 	in.exportedMailbox = &exportedMailbox{Description: new(export.Description)}
 	in.contents.AddPage(page)
 	if err := in.importPage(t.Context(), page); err != nil || *in.counts != (Transfer{}) {

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/fixture"
+	"github.com/sealmq/sealmq/client/internal/transport"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/sys/network"
 	"github.com/sealmq/sealmq/test/sim/simdisk"
@@ -48,14 +49,13 @@ type fakeCluster struct {
 	skew        time.Duration
 	ttl         time.Duration
 	caps        wire.Capabilities
-	opens       Opens               // of all mailboxes
-	keepsKeys   bool                // mailboxes can keep private keys
-	refusesYear wire.MailboxEnsured // the answer to keys-last=1y below feature level 5
-	signer      *envelope.Identity  // signs ttl if it is above 14 days
-	undying     bool                // expired messages are delivered all the same
+	opens       Opens              // of all mailboxes
+	belowLevel5 bool               // mailboxes do not have the SQS rules
+	signer      *envelope.Identity // signs ttl if it is above 14 days
+	undying     bool               // expired messages are delivered all the same
 	incarn      uint64
-	elections   uint64 // so far
-	notOpen     bool   // hellos are refused, as after a restore
+	elections   uint64        // so far
+	refusal     *wire.Failure // the answer to every hello, unless it is nil
 	observed    []observed
 	// sessionWindow is how many sessions the last hello said that its client keeps.
 	sessionWindow int
@@ -127,8 +127,8 @@ func startFake(t testing.TB, nodes int, tcp bool) *fakeCluster {
 
 func makeFake(nodes int, tcp bool) *fakeCluster {
 	f := &fakeCluster{
-		groups: 3, tcp: tcp, incarn: 7, ttl: 14 * 24 * time.Hour, keepsKeys: true,
-		caps:  wire.CapLife | wire.CapEnsure,
+		groups: 3, tcp: tcp, incarn: 7, ttl: 14 * 24 * time.Hour,
+		caps:  transport.RequiredCapabilities,
 		nodes: map[string]*fakeNode{}, leaders: map[uint16]string{}, boxes: map[string]*fakeBox{},
 		origins: map[[16]byte]wire.Origin{},
 		limits: wire.Limits{
@@ -359,10 +359,10 @@ func (c *fakeConn) read() {
 	reply := &wire.HelloReply{Version: wire.Version, Capabilities: f.caps,
 		Limits: f.limits, Cluster: f.id, Incarnation: cmp.Or(c.node.leftFrom, f.incarn),
 		Node: c.node.id, Proofs: wire.ProofCertificate, TimeMillis: f.now().UnixMilli(), Principal: c.principal}
-	notOpen := f.notOpen
+	refusal := f.refusal
 	f.mu.Unlock()
-	if notOpen {
-		c.tls.Write(wire.AppendFrame(nil, request, &wire.Failure{Code: wire.CodeUnavailable, Detail: "not open"}))
+	if refusal != nil {
+		c.tls.Write(wire.AppendFrame(nil, request, refusal))
 		return
 	}
 	c.answer(request, reply)
@@ -390,6 +390,47 @@ func (c *fakeConn) read() {
 
 // handle returns false if the connection must be cut.
 func (c *fakeConn) handle(request uint32, m wire.Message) bool {
+	reply, keep := c.serveParts(request, m)
+	if keep && reply != nil {
+		c.answer(request, reply)
+	}
+	return keep
+}
+
+// serveParts serves the parts of a combined request one by one, so that hooks see each send and each ack.
+func (c *fakeConn) serveParts(request uint32, m wire.Message) (_ wire.Message, keep bool) {
+	switch m := m.(type) {
+	case *wire.SendMany:
+		all := new(wire.SendManyReply)
+		for _, payload := range m.Sends {
+			send, err := wire.Decode(wire.TypeSend, payload)
+			if err != nil {
+				return nil, false
+			}
+			reply, keep := c.serveOne(request, send)
+			if reply == nil {
+				return nil, keep
+			}
+			all.Answers = append(all.Answers, wire.SendAnswer{Type: reply.Type(), Payload: reply.Append(nil)})
+		}
+		return all, true
+	case *wire.AckMany:
+		all := new(wire.LeaseReply)
+		for _, a := range m.Acks {
+			reply, keep := c.serveOne(request, &wire.Ack{Mailbox: a.Mailbox, Lease: a.Lease, Seqs: a.Seqs})
+			settled, ok := reply.(*wire.LeaseReply)
+			if !ok {
+				return reply, keep
+			}
+			all.Runs = append(all.Runs, settled.Runs...)
+		}
+		return all, true
+	}
+	return c.serveOne(request, m)
+}
+
+// serveOne returns the reply to a request, if there is one, and false if the connection must be cut.
+func (c *fakeConn) serveOne(request uint32, m wire.Message) (_ wire.Message, keep bool) {
 	f := c.node.f
 	f.mu.Lock()
 	var what fault
@@ -402,26 +443,21 @@ func (c *fakeConn) handle(request uint32, m wire.Message) bool {
 	defer f.mu.Unlock()
 	switch {
 	case c.deaf:
-		return true
+		return nil, true
 	case what.before:
-		return false
+		return nil, false
 	case what.forged != nil:
-		c.answer(request, what.forged)
-		return true
+		return what.forged, true
 	case what.failure != nil:
-		c.answer(request, what.failure)
-		return true
+		return what.failure, true
 	}
 	f.observed = append(f.observed, observed{c.node.id, c.principal, m})
 	reply := c.do(request, m)
-	if what.after {
-		return false
-	}
 	c.deaf = c.deaf || what.silent
-	if reply != nil && !c.deaf && !what.mute {
-		c.answer(request, reply)
+	if what.after || c.deaf || what.mute {
+		return nil, !what.after
 	}
-	return true
+	return reply, true
 }
 
 func refuseWith(code wire.Code) *wire.Failure { return &wire.Failure{Code: code} }

@@ -12,16 +12,12 @@ func (c *fakeConn) ensure(m *wire.MailboxEnsure) wire.Message {
 	f := c.node.f
 	if no := f.notLeader(c.node, f.groupOf(wire.SlotOf(m.Items[0].Name))); no != nil {
 		return no
-	} else if !f.keepsKeys {
-		return refuseWith(wire.CodeUnsupported)
 	}
 	reply := &wire.MailboxEnsureReply{Items: make([]wire.MailboxEnsured, len(m.Items))}
 	for i, item := range m.Items {
 		switch b, asks := f.boxes[item.Name], len(item.Record) == 0; {
 		case b == nil && asks:
 			reply.Items[i].Code = wire.CodeNotFound
-		case b == nil && f.refusesYear.Code != wire.CodeOK && item.Extension() != nil:
-			reply.Items[i] = f.refusesYear
 		case b == nil:
 			f.create(c.principal, &wire.MailboxCreate{Items: []wire.MailboxNew{{Name: item.Name, ID: item.ID}}})
 			b = f.boxes[item.Name]

@@ -177,6 +177,9 @@ func (b *fakeBox) resolve() wire.Message {
 		LeaseMillis: uint32(b.leaseFor.Milliseconds()), TTLMillis: uint64(b.f.ttl.Milliseconds()),
 		TimeMillis: b.f.now().UnixMilli(),
 	}
+	if !b.f.belowLevel5 {
+		m.SetSQSRules()
+	}
 	m.SetKeys(b.keys)
 	m.SetOpens(b.f.opens)
 	m.SetLineage(b.lineage)

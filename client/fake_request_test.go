@@ -74,9 +74,6 @@ func (c *fakeConn) do(request uint32, m wire.Message) wire.Message {
 					b.extension = bytes.Clone(m.Extension())
 				}
 				if s.Setting == wire.SettingKeys {
-					if !f.keepsKeys {
-						return refuseWith(wire.CodeUnsupported)
-					}
 					if b.keys == wire.KeysCluster && b.version > 0 && s.Value != wire.KeysCluster {
 						return refuseWith(wire.CodePreconditionFailed)
 					}

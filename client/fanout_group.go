@@ -8,7 +8,6 @@ import (
 
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/pace"
-	"github.com/sealmq/sealmq/wire"
 )
 
 // fanoutAtOnce is how many lookups a fan-out has under way in a group.
@@ -168,8 +167,6 @@ func (g *groupFanout) sendPrepared(ctx context.Context, to []*recipient) {
 		case r.group() != g.group: // A restore has put it into another group.
 		case r.session.incarnation != conn.Hello.Incarnation:
 			r.failAttempt(errs.Unreachable(errs.ErrRestored, ""))
-		case conn.Hello.Capabilities&wire.CapFanout == 0:
-			g.handOver(ctx, r)
 		default:
 			sharing = append(sharing, r)
 		}

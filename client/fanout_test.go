@@ -30,9 +30,9 @@ func (c *fakeConn) fanout(m *wire.Fanout) wire.Message {
 }
 
 // fanoutFake returns a cluster with mailboxes in two groups, all of which take shared bodies.
-func fanoutFake(t *testing.T, caps wire.Capabilities) (f *fakeCluster, alice *Client, names []string) {
+func fanoutFake(t *testing.T) (f *fakeCluster, alice *Client, names []string) {
 	f = newFake(t, 1)
-	f.change(func() { f.caps, f.opens = f.caps|caps, OpensShared })
+	f.change(func() { f.opens = OpensShared })
 	bob := f.client(t, "bob")
 	for i := range 6 {
 		names = append(names, mustCreate(t, bob, fmt.Sprint("box", i)).Name)
@@ -40,21 +40,22 @@ func fanoutFake(t *testing.T, caps wire.Capabilities) (f *fakeCluster, alice *Cl
 	return f, f.client(t, "alice"), names
 }
 
-// The answer is lost: to a fan-out, and to a copy for a node that knows none.
+// The answer is lost: to a fan-out, and to a copy for a mailbox that takes no shared body.
 func TestFanoutIsRetriedWithItsIDs(t *testing.T) {
-	for request, caps := range map[wire.Type]wire.Capabilities{wire.TypeFanout: wire.CapFanout, wire.TypeSend: 0} {
+	for request, opens := range map[wire.Type]Opens{wire.TypeFanout: OpensShared, wire.TypeSend: 0} {
 		synctest.Test(t, func(t *testing.T) {
-			f, alice, names := fanoutFake(t, caps)
+			f, alice, names := fanoutFake(t)
+			f.change(func() { f.opens = opens })
 			f.onRequest(nth(request, 1, fault{after: true}))
 			for seq := uint64(1); seq <= 2; seq++ {
 				before := len(taken[*wire.Fanout](f))
 				results, err := alice.Fanout(t.Context(), names, []byte("x"))
 				repeated := slices.ContainsFunc(results, func(r FanoutResult) bool { return r.Duplicate })
-				wrong := func(r FanoutResult) bool { return r.Seq != seq || r.Shared != (caps != 0) }
+				wrong := func(r FanoutResult) bool { return r.Seq != seq || r.Shared != (opens != 0) }
 				if err != nil || repeated != (seq == 1) || slices.ContainsFunc(results, wrong) {
 					t.Fatalf("%v: %+v, %v", request, results, err)
 				}
-				if n := len(taken[*wire.Fanout](f)) - before; seq == 2 && caps != 0 && n != 2 {
+				if n := len(taken[*wire.Fanout](f)) - before; seq == 2 && opens != 0 && n != 2 {
 					t.Errorf("%d requests for two groups", n)
 				}
 			}
@@ -64,7 +65,7 @@ func TestFanoutIsRetriedWithItsIDs(t *testing.T) {
 
 func TestFanoutIsNotRepeatedOnceIDsAreForgotten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f, alice, names := fanoutFake(t, wire.CapFanout)
+		f, alice, names := fanoutFake(t)
 		var attempts atomic.Int32
 		f.onRequest(func(r *fakeRequest) fault {
 			if r.t != wire.TypeFanout || attempts.Add(1) == 1 {
@@ -84,7 +85,7 @@ func TestFanoutIsNotRepeatedOnceIDsAreForgotten(t *testing.T) {
 
 func TestFanoutResolvesMailboxesSideBySide(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f, alice, names := fanoutFake(t, wire.CapFanout)
+		f, alice, names := fanoutFake(t)
 		before := len(taken[*wire.Resolve](f))
 		f.onRequest(func(r *fakeRequest) fault { return fault{mute: r.t == wire.TypeResolve} })
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -104,7 +105,7 @@ func TestFanoutFailsLikeSend(t *testing.T) {
 		wire.CodeFull, wire.CodeBadRequest, wire.CodeUnsupported, wire.CodeInternal, wire.CodeLeadershipLost,
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			f, alice, names := fanoutFake(t, wire.CapFanout|wire.CapLife)
+			f, alice, names := fanoutFake(t)
 			f.onRequest(func(r *fakeRequest) fault {
 				if r.t == wire.TypeSend || r.t == wire.TypeFanout {
 					return fault{failure: refuseWith(code)}
@@ -122,7 +123,7 @@ func TestFanoutFailsLikeSend(t *testing.T) {
 }
 
 func TestFanoutComparesClocksAgain(t *testing.T) {
-	f, alice, names := fanoutFake(t, wire.CapFanout)
+	f, alice, names := fanoutFake(t)
 	if _, err := alice.Fanout(t.Context(), names[:1], nil); err != nil {
 		t.Fatal(err)
 	}
@@ -137,7 +138,7 @@ func TestFanoutComparesClocksAgain(t *testing.T) {
 func TestFanoutLeavesAStalledMailboxBehind(t *testing.T) {
 	for opens, within := range map[wire.Opens]time.Duration{0: gatherFor / 2, OpensShared: 3 * gatherFor / 2} {
 		synctest.Test(t, func(t *testing.T) {
-			f, alice, names := fanoutFake(t, wire.CapFanout)
+			f, alice, names := fanoutFake(t)
 			f.change(func() { f.opens = opens })
 			groupOf := func(name string) uint16 { return alice.transport.KnownGroup(wire.SlotOf(name)) }
 			if _, err := alice.transport.Groups(t.Context()); err != nil {

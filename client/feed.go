@@ -235,13 +235,6 @@ func (f *feed) giveMessageCredit(room, keep int) {
 // worked for a while.
 func (f *feed) runStream(ctx context.Context, conn *transport.Conn, first *wire.PatternSubscribe,
 ) (lasted bool, err error) {
-	if conn.Hello.Capabilities&wire.CapPatterns == 0 {
-		e := errs.New(CodeUnsupported, nil, "node %s is too old to support wildcard patterns", conn.Node)
-		e.Hint = "Upgrade all nodes, or receive from a single mailbox by name"
-		e.Retryable = first.Resumes // another node could, so an upgrade is under way
-		f.c.transport.ForgetLeader(first.Group, conn.Node)
-		return false, e
-	}
 	ctx, cancel := context.WithCancel(ctx)
 	a := &patternStream{
 		f: f, conn: conn, first: *first, ctx: ctx, ended: make(chan error, 1), next: wire.PatternCredit{Probe: 1},

@@ -19,7 +19,6 @@ import (
 func TestPatternRenewsKeysOfQuietMailboxes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newSlowFake(t)
-		f.caps |= wire.CapPatterns
 		_, bob := pair(t, f)
 		mustCreate(t, bob, "quiet.one")
 		time.Sleep(mailboxkeys.EpochLength - 3*time.Hour)
@@ -45,12 +44,12 @@ func TestPatternRenewsKeysOfQuietMailboxes(t *testing.T) {
 }
 
 func TestPatternsThatAreRefused(t *testing.T) {
-	f := newFake(t, 1) // of a version without patterns
+	f := newFake(t, 1)
 	bob := f.client(t, "bob")
-	for pattern, want := range map[string]Code{"a*": CodeBadRequest, ">.a": CodeBadRequest, "a.>": CodeUnsupported} {
+	for _, pattern := range []string{"a*", ">.a"} {
 		_, pulled := bob.Receive(t.Context(), pattern)
 		worked := bob.Work(t.Context(), pattern, func(context.Context, *Message) error { return nil })
-		if !errs.Is(pulled, want) || !errs.Is(worked, want) {
+		if !errs.Is(pulled, CodeBadRequest) || !errs.Is(worked, CodeBadRequest) {
 			t.Errorf("%s: %v; %v", pattern, pulled, worked)
 		}
 	}
@@ -101,9 +100,6 @@ func TestAcksOfManyLeases(t *testing.T) {
 	}})
 	if fmt.Sprint(results) != "[false true true true true]" {
 		t.Error(results)
-	}
-	if old := splitByLease(round); len(old) != 3 || old[0].buildRequest().Type() != wire.TypeAck {
-		t.Errorf("an older node gets %+v", old)
 	}
 }
 

@@ -3,9 +3,7 @@ package client
 import (
 	"cmp"
 	"context"
-	"math"
 	"slices"
-	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/keystore"
@@ -25,9 +23,7 @@ type importer struct {
 	clashes []uint32 // epochs for which the mailbox has another key here
 
 	contents *export.Contents
-	before   uint64        // what through was when this import began
-	whole    bool          // see [wire.ImportReply.Whole]
-	stored   *storedPieces // nil until it is needed
+	before   uint64 // what through was when this import began
 
 	dead map[MessageID][]uint64 // the dead letters of the mailbox that the export has not matched so far
 }
@@ -53,13 +49,10 @@ func (in *importer) prepare(whole context.Context) error {
 	if errs.Is(err, CodeExists) {
 		return importConflict("a mailbox with this name already exists, and was not imported from the same source")
 	} else if err != nil {
-		return errs.NotYet(err)
-	}
-	if len(in.Labels) > 0 && !in.whole {
-		return errLabelsNotYet()
+		return err
 	}
 	if err := in.importSettings(ctx); err != nil || in.Record == nil {
-		return errs.NotYet(err)
+		return err
 	}
 	if err := in.importKeys(ctx, ring); err != nil {
 		return err
@@ -79,7 +72,7 @@ func importConflict(why string) error {
 func (in *importer) claimMailbox(ctx context.Context) error {
 	var reply wire.ImportReply
 	err := in.call(ctx, &wire.Import{Mailbox: in.Ref(), Source: in.Source}, &reply)
-	in.through, in.before, in.whole = reply.Through, reply.Through, reply.Whole()
+	in.through, in.before = reply.Through, reply.Through
 	return err
 }
 
@@ -110,17 +103,7 @@ func (in *importer) importSettings(ctx context.Context) error {
 	settings := slices.DeleteFunc(settinglist.Ordered(in.Info.Settings()), func(s Setting) bool {
 		return s.Setting == wire.SettingPause || s.Value == settinglist.ValueOf(here.Settings, s.Setting)
 	})
-	err = in.putSettings(ctx, settings)
-	year := slices.Index(settings, KeysLastYearSetting())
-	if year < 0 || !errs.Is(err, CodeUnsupported) {
-		return err
-	}
-	// New mailboxes have that setting by default, so it must not keep them out of an older cluster.
-	err = in.putSettings(ctx, slices.Delete(settings, year, year+1))
-	if err == nil {
-		in.c.warn(in.Info.Name, "keys-last=1y requires feature level 5, so the imported mailbox has keys-last=30d")
-	}
-	return err
+	return in.putSettings(ctx, settings)
 }
 
 // putSettings sets settings with the signatures that the export has for them.
@@ -210,8 +193,8 @@ func (in *importer) importPage(ctx context.Context, page *wire.PeekReply) error 
 	for _, it := range page.Items {
 		link, message := export.LinkOf(it.Body), in.contents.Parts[it.Seq].Message
 		switch {
-		case link.Piece && in.whole && message <= in.through:
-		case link.Piece && in.whole && it.Seq <= in.through:
+		case link.Piece && message <= in.through:
+		case link.Piece && it.Seq <= in.through:
 			again = append(again, it)
 		case !link.Piece && link != wire.Link{} && message == 0: // finish reports it
 		case it.Seq > in.through:
@@ -223,11 +206,7 @@ func (in *importer) importPage(ctx context.Context, page *wire.PeekReply) error 
 	if err := in.sendItems(ctx, 0, page, again); err != nil {
 		return err
 	}
-	if in.whole || len(items) == 0 {
-		return in.sendItems(ctx, in.through, page, items)
-	}
-	n, err := in.countSafeAtLevel3(ctx, items)
-	return cmp.Or(in.sendItems(ctx, in.through, page, items[:n]), err)
+	return in.sendItems(ctx, in.through, page, items)
 }
 
 // sendItems imports items of a page whose numbers are above after.
@@ -373,85 +352,4 @@ func (in *importer) remainingItems(items []wire.StoredItem) []wire.StoredItem {
 		items = items[1:]
 	}
 	return items
-}
-
-// A cluster at feature level 3 drops messages to make room for imported ones, cuts their TTL to that of the mailbox,
-// and stores a large message whose pieces have expired. None of this shows in its answer. So the importer checks first.
-
-// level3Slack allows for clocks that differ, and for the time that a request takes.
-const level3Slack = 10 * time.Minute
-
-// countSafeAtLevel3 returns how many of the items a cluster at feature level 3 stores without a loss, and why the next
-// one must wait. Pieces are made to last as long as the mailbox allows, because their message may come with a later
-// export.
-func (in *importer) countSafeAtLevel3(ctx context.Context, items []wire.StoredItem) (int, error) {
-	request, stop := in.o.requestContext(ctx)
-	defer stop()
-	here, err := in.c.ShowMailbox(request, in.Info.Name)
-	if err != nil {
-		return 0, err
-	}
-	limit := func(s wire.Setting) uint64 { return cmp.Or(settinglist.ValueOf(here.Settings, s), math.MaxUint64) }
-	drops := settinglist.ValueOf(here.Settings, wire.SettingOverflow) == wire.OverflowDropOldest
-	messages, bytes, now := here.Ready+here.Leased+here.Parked+here.Dead+here.Behind, here.Bytes, in.c.now()
-	for n := range items {
-		it := &items[n]
-		link, expires := export.LinkOf(it.Body), timeOfMinutes(it.NotAfterMinutes)
-		switch {
-		case link.Piece:
-			it.NotAfterMinutes = math.MaxUint32
-		case expires.Before(now.Add(-level3Slack)):
-			continue
-		case it.Dead == 0 && expires.After(now.Add(here.TTL+level3Slack)):
-			return n, needsLevel4("the cluster would shorten the TTL of message %d to that of the mailbox", it.Seq,
-				"Raise the mailbox's TTL with: sealmq mailbox set "+in.Info.Name+" ttl=TIME. Or upgrade")
-		default:
-			messages++
-		}
-		bytes += 1 + uint64(len(it.Body))
-		if drops && (!link.Piece && messages > limit(wire.SettingMaxMessages) || bytes > limit(wire.SettingMaxBytes)) {
-			return n, importRefused(wire.CodeFull)
-		}
-		if part := in.contents.Parts[it.Seq]; part.Previous != 0 && part.Previous <= in.before {
-			if err := in.findStoredPieces(ctx); err != nil {
-				return n, err
-			}
-			if !in.stored.ids[link.Previous] || !in.stored.expires[link.Upload].After(in.c.now().Add(level3Slack)) {
-				return n, needsLevel4("the cluster has lost the first pieces of message %d, and cannot restore them",
-					part.Message, "sealmq unpack reads the message from the export. To import it, upgrade")
-			}
-		}
-	}
-	return len(items), nil
-}
-
-// needsLevel4 returns the error for a message that a cluster at feature level 3 cannot import without a loss.
-func needsLevel4(format string, seq uint64, hint string) error {
-	e := errs.New(CodeUnsupported, nil, "the upgrade is not finished: "+format, seq)
-	e.Hint = hint + " all nodes, and when no rollback is needed, have an operator run: sealmq upgrade finish --yes. " +
-		"Then import again"
-	return e
-}
-
-// storedPieces are the pieces that earlier imports have left in a mailbox.
-type storedPieces struct {
-	ids     map[[16]byte]bool
-	expires map[[16]byte]time.Time // by unfinished upload
-}
-
-// findStoredPieces reads the whole mailbox, once: no other request shows imported pieces.
-func (in *importer) findStoredPieces(ctx context.Context) error {
-	if in.stored != nil {
-		return nil
-	}
-	in.stored = &storedPieces{map[[16]byte]bool{}, map[[16]byte]time.Time{}}
-	return in.visitStored(ctx, 0, math.MaxUint64, func(it *wire.StoredItem) {
-		header, _, _ := wire.CutClearHeader(it.Body)
-		if link, _ := header.Link(); link.Piece {
-			in.stored.ids[header.ID] = true
-			if it.NotAfterMinutes != math.MaxUint32 { // only the newest one expires
-				in.stored.expires[link.Upload] = timeOfMinutes(it.NotAfterMinutes)
-			}
-		}
-	})
 }

@@ -22,7 +22,7 @@ type LastError struct {
 // [Client.Subscribe] do this by themselves with the error that a handler returns; Cause replaces that error.
 //
 // The text is cut to 510 bytes and sealed so that only the mailbox's owner can read it. It is not stored together with
-// [Release], or while a cluster upgrade is unfinished. [Handles.Nack] refuses the option, because a handle has no key.
+// [Release]. [Handles.Nack] refuses the option, because a handle has no key.
 func Cause(err error) NackOption {
 	return func(v *verdict) {
 		v.cause = nil

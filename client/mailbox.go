@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -156,6 +155,10 @@ func (b *mailbox) fetchRecord(ctx context.Context) (*resolved, error) {
 func (b *mailbox) verifyAndCache(ctx context.Context, reply *wire.ResolveReply, incarnation uint64,
 	before *pinstore.Record,
 ) (*resolved, error) {
+	if !reply.SQSRules() && !b.c.opts.AnyNodeVersion {
+		// Such a cluster has all capabilities, but it ignores options of receives, and loses data of an import.
+		return nil, errs.FromCode(wire.CodeUnsupported, 0, "the cluster's feature level is too low for this client")
+	}
 	next := &resolved{
 		Ref:   wire.MailboxRef{Slot: b.slot, ID: reply.ID},
 		Owner: reply.Owner, At: b.c.now(), Version: reply.RecordVersion,
@@ -163,7 +166,6 @@ func (b *mailbox) verifyAndCache(ctx context.Context, reply *wire.ResolveReply, 
 		TTL:   time.Duration(reply.TTLMillis) * time.Millisecond,
 		Keys:  reply.Keys(), Forms: reply.Opens(), Incarnation: incarnation, Strict: reply.Strict(),
 
-		SQSRules: reply.SQSRules(),
 		ShortTTL: time.Duration(reply.ShortTTL()) * time.Millisecond,
 		Clocks:   b.c.keys.ReadClocks(reply.TimeMillis, reply.HeldMillis()),
 	}
@@ -544,18 +546,6 @@ func (b *mailbox) requireOwner(owner *pinstore.Expected) (done func()) {
 	return func() { b.wanted.CompareAndSwap(owner, nil) }
 }
 
-// failWithoutKeys returns the error of a mailbox that was created without its keys. If it can never get any, it is
-// deleted.
-func (b *mailbox) failWithoutKeys(ctx context.Context, id [16]byte, err error) error {
-	if errs.Is(err, CodePermissionDenied) {
-		return b.deleteIncomplete(ctx, id, b.c.explainDenial(b.name, wire.ActionKeys, err))
-	}
-	e := *errs.As(err)
-	e.Detail = strings.TrimSuffix("the mailbox was created, but without keys: "+e.Detail, ": ")
-	e.Hint = "Receive from the mailbox once as its owner to create the keys"
-	return &e
-}
-
 // deleteIncomplete deletes a mailbox that was created and cannot be completed, and adds to the error whether that
 // worked. The time of the caller may be over by then.
 func (b *mailbox) deleteIncomplete(ctx context.Context, id [16]byte, err error) error {
@@ -595,7 +585,7 @@ func (b *mailbox) requestForSeqs(
 		var reply wire.LeaseReply
 		m := request(wire.MailboxRef{Slot: b.slot, ID: known.ID}, ranges)
 		if err := b.c.callSlot(ctx, b.slot, m, &reply); err != nil {
-			return n, errs.NotYet(b.c.explainDenial(b.name, wire.ActionManage, err))
+			return n, b.c.explainDenial(b.name, wire.ActionManage, err)
 		}
 		n += countAccepted(&reply)
 		if seen != nil {

@@ -437,28 +437,6 @@ func TestOnlyTheCreatingCallChoosesAYear(t *testing.T) {
 	}
 }
 
-func TestDefaultYearFollowsTheCluster(t *testing.T) {
-	for name, tt := range map[string]struct {
-		refusal wire.MailboxEnsured
-		caps    wire.Capabilities
-		want    time.Duration
-	}{
-		"level 4": {wire.MailboxEnsured{Code: wire.CodeUnsupported}, wire.CapEnsure, 30 * day},
-		"0.3.0": {wire.MailboxEnsured{Code: wire.CodeBadRequest, Detail: "keys-last must be from 1 to 1"},
-			wire.CapEnsure, 30 * day},
-		"step by step": {want: mailboxkeys.KeysYear},
-	} {
-		withChooser(t, name, func(c *chooser) {
-			c.must(nil, c.bob.DeleteMailbox(c.Context(), "box"))
-			c.f.change(func() { c.f.refusesYear, c.f.caps = tt.refusal, tt.caps })
-			mustCreate(c.T, c.emptyHost(), "box")
-			c.restart()
-			c.rotate()
-			c.wantKeysFor(tt.want)
-		})
-	}
-}
-
 func TestOwnersSendRenewsOnlyKeysInTheCluster(t *testing.T) {
 	for _, inCluster := range []bool{true, false} {
 		withChooser(t, KeysSetting(inCluster).Text(), func(c *chooser) {

@@ -61,12 +61,11 @@ func TestHostsShareTheirKeys(t *testing.T) {
 	})
 }
 
-// The keys of a mailbox from before come into the cluster when its owner says so, from all hosts that have some.
+// The keys of a mailbox with keys=local come into the cluster when its owner says so, from all hosts that have some.
 func TestKeysMoveWhenTheirOwnerSaysSo(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newSlowFake(t)
-		f.keepsKeys = false
-		alice, bob := pair(t, f)
+		alice, bob := localPair(t, f)
 		mustSend(t, alice, "box", "to the first host")
 		second := f.host(t, bob.opts.Identity)
 		if ms, _ := second.Receive(t.Context(), "box"); len(ms) != 0 {
@@ -75,9 +74,6 @@ func TestKeysMoveWhenTheirOwnerSaysSo(t *testing.T) {
 		alice.Close()
 		alice = connect(t, f.optionsFor("alice", alice.opts.Identity, nil))
 		mustSend(t, alice, "box", "to the second host")
-		f.mu.Lock()
-		f.keepsKeys = true
-		f.mu.Unlock()
 		for _, c := range []*Client{bob, second} {
 			if _, err := c.SetMailbox(t.Context(), "box", KeysSetting(true)); err != nil {
 				t.Fatal(err)
@@ -368,8 +364,7 @@ func TestHandOver(t *testing.T) {
 func TestHandOverNeedsKeysInTheCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newSlowFake(t)
-		f.keepsKeys = false
-		_, bob := pair(t, f)
+		_, bob := localPair(t, f)
 		id, err := envelope.NewIdentity("bob")
 		if err != nil {
 			t.Fatal(err)
@@ -449,10 +444,11 @@ func TestKeysAfterARestore(t *testing.T) {
 
 func keysAfterARestore(t *testing.T, owner string, days int) {
 	f := newSlowFake(t)
-	f.keepsKeys = owner != "local" && owner != "local, restarted"
-	alice, bob := pair(t, f)
-	if !f.keepsKeys {
-		f.change(func() { f.boxes["box"].keys = wire.KeysLocal })
+	alice, bob := f.client(t, "alice"), f.client(t, "bob")
+	if !strings.HasPrefix(owner, "local") {
+		mustCreate(t, bob, "box")
+	} else {
+		mustCreate(t, bob, "box", With(KeysSetting(false)))
 	}
 	backup := f.backup()
 	exchangeFor(t, days, alice, bob)
@@ -547,8 +543,7 @@ func TestRestoreInTheFutureUsesUpNoVersions(t *testing.T) {
 func TestRestoredCopyDestroysNoKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newSlowFake(t)
-		f.keepsKeys = false
-		alice, bob := pair(t, f)
+		alice, bob := localPair(t, f)
 		backup := f.backup()
 		mustSend(t, alice, "box", "waits")
 		living, incarnation := f.backup(), f.incarn

@@ -57,22 +57,13 @@ func (b *mailbox) fetchLabels(ctx context.Context) (*storedLabels, error) {
 	s.seen = b.seenLabels
 	b.mu.Unlock()
 	err := b.c.callSlot(ctx, b.slot, &wire.LabelsGet{Name: b.name}, &s.LabelsReply)
-	if errs.Is(err, CodeUnsupported) {
-		err = errLabelsNotYet()
-	}
 	return s, b.c.explainDenial(b.name, wire.ActionSend, err)
 }
 
-// errLabelsNotYet returns the error for a cluster that does not support labels yet.
-func errLabelsNotYet() error {
-	return errs.NotYet(errs.New(CodeUnsupported, nil, "labels require feature level 4, and the cluster's upgrade is "+
-		"not finished"))
-}
-
-// fetchLabelsIfAny is fetchLabels for work that must also succeed in a cluster that does not support labels.
-func (b *mailbox) fetchLabelsIfAny(ctx context.Context, id [16]byte) ([]byte, error) {
+// fetchLabelsOf returns the signed labels of the mailbox with an id, or nil if another mailbox has the name now.
+func (b *mailbox) fetchLabelsOf(ctx context.Context, id [16]byte) ([]byte, error) {
 	s, err := b.fetchLabels(ctx)
-	if errs.Is(err, CodeUnsupported) || err == nil && s.ID != id {
+	if err == nil && s.ID != id {
 		return nil, nil
 	}
 	return s.Labels, err
@@ -208,18 +199,15 @@ func (b *mailbox) putLabels(ctx context.Context, known *resolved, previous, sign
 	err := b.c.callSlot(ctx, b.slot, &wire.LabelsPut{
 		Mailbox: known.Ref, OwnerKey: known.Signer.Key, PreviousHash: sha256.Sum256(previous), Labels: signed,
 	}, &wire.Done{})
-	switch {
-	case errs.Is(err, CodePreconditionFailed):
+	if errs.Is(err, CodePreconditionFailed) {
 		return errLabelsChanged()
-	case errs.Is(err, CodeUnsupported):
-		return errLabelsNotYet()
 	}
 	return err
 }
 
 // inheritLabels countersigns the stored labels if the key former has signed them, and this identity has not.
 func (b *mailbox) inheritLabels(ctx context.Context, known *resolved, former [32]byte) error {
-	stored, err := b.fetchLabelsIfAny(ctx, known.Ref.ID)
+	stored, err := b.fetchLabelsOf(ctx, known.Ref.ID)
 	if err != nil {
 		return err
 	}

@@ -3,11 +3,9 @@ package client
 import (
 	"errors"
 	"math"
-	"strings"
 	"testing"
 	"testing/synctest"
 
-	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -22,7 +20,6 @@ type labelParties struct {
 func withLabels(t *testing.T, test func(labelParties)) {
 	synctest.Test(t, func(t *testing.T) {
 		p := labelParties{T: t, f: newFake(t, 1)}
-		p.f.keepsKeys = true
 		p.alice, p.bob = pair(t, p.f)
 		p.set(p.bob, "first")
 		p.reads(p.alice, "first")
@@ -197,23 +194,5 @@ func TestLabelsOutlastARestoreFromBeforeTwoRekeys(t *testing.T) {
 		p.refuses(p.alice, CodeNoKey)
 		p.reads(next, "first")
 		p.reads(p.alice, "first")
-	})
-}
-
-func TestLabelsBeforeTheUpgrade(t *testing.T) {
-	withLabels(t, func(p labelParties) {
-		p.f.onRequest(func(r *fakeRequest) (f fault) {
-			if r.t == wire.TypeLabelsGet {
-				f.failure = refuseWith(wire.CodeUnsupported)
-			}
-			return f
-		})
-		p.refuses(p.alice, CodeUnsupported)
-		if err := p.bob.ReplaceLabels(p.Context(), "box", nil); !strings.Contains(errs.As(err).Hint, "upgrade finish") {
-			p.Errorf("setting labels: %v", err)
-		}
-		if _, err := p.bob.HandOver(p.Context(), p.successor()); err != nil {
-			p.Errorf("a rekey needs labels: %v", err)
-		}
 	})
 }

@@ -371,8 +371,8 @@ func TestKeeperDiesBeforeNoting(t *testing.T) {
 func TestKeyStoreLost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newSlowFake(t)
-		f.keepsKeys = false
-		alice, bob := pair(t, f)
+		alice, bob := localPair(t, f)
+		f.change(func() { f.boxes["box"].keys = wire.KeysUnset }) // as stored by a release without that setting
 		mustSend(t, alice, "box", "lost")
 		empty, err := OpenKeyStore(keysInMemory(t))
 		if err != nil {

@@ -42,7 +42,7 @@ type Message struct {
 	ContentType  string
 	ReplyTo      string
 	Correlation  []byte
-	TraceContext []byte    // the trace field of the envelope, if the sender has set it; this client uses Headers instead
+	TraceContext []byte    // the envelope's trace field, if the sender has set it; this client uses Headers
 	Headers      Headers   // nil if there are none
 	Expires      time.Time // the sealed expiry time, or earlier if the nodes report a shorter mailbox TTL
 
@@ -51,19 +51,19 @@ type Message struct {
 	Attempt int    // number of deliveries, this one included
 	// Failures is the number of earlier failures of this message. It excludes deliveries that ended with [NotNow] and
 	// crashes that another message may have caused. LastTry reports that one more failure moves the message to the
-	// dead-letter queue. Nodes of version 0.2.0 set neither field.
+	// dead-letter queue.
 	Failures int
 	LastTry  bool
 	// AfterGap reports that the cluster has removed at least one message that preceded this one in its ordering key or
-	// strict mailbox, and that nobody had acknowledged. It needs feature level 5.
+	// strict mailbox, and that nobody had acknowledged.
 	AfterGap bool
 	// Priority is the priority that the sender chose. Unlike the fields around it, it is authenticated end to end.
 	Priority Priority
 	StoredAt time.Time
 	// FirstReceived is when a receiver with [SQSRules] first got the message. It is zero if none has.
 	FirstReceived time.Time
-	// Principal is the name in the sender's TLS certificate. It is empty if the message was imported, or was sent
-	// before the cluster's upgrade was finished.
+	// Principal is the name in the sender's TLS certificate. It is empty if the message was imported, or was stored
+	// without it.
 	Principal string
 
 	delays     failureDelays    // the backoff of its mailbox

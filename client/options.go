@@ -98,6 +98,9 @@ type Options struct {
 	// has refused connections for this long, calls fail with [CodeUnreachable] instead of retrying until their context
 	// is done. A node that is slow or has no leader does not count as refusing. Subscriptions keep retrying.
 	GiveUpRefused time.Duration
+	// AnyNodeVersion turns off the refusal of nodes that are too old for this client. It is for programs that inspect
+	// or upgrade a cluster. Do not send, receive or import with it, because such nodes silently ignore some options.
+	AnyNodeVersion bool
 	// Dial opens connections to nodes, for example through a proxy. The default is plain TCP. The client adds TLS.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 

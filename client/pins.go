@@ -86,9 +86,9 @@ func (p *Pins) Check(name string, key [32]byte) (isNew bool, err error) {
 // owner fails with an *[OwnerChangedError]. Use [Pins.Accept] to accept it.
 func (p *Pins) CheckOwner(mailbox, name string) error { return p.store.CheckOwner(mailbox, name) }
 
-// Sync writes all pins durably to the main pin file, where older client versions can also read them. This also happens
-// automatically within seconds, and in [Client.Close]. New pins survive a process exit even without Sync. If no client
-// uses the pins, call Sync before you remove their directory, because the automatic write would create files in it.
+// Sync writes all pins durably to the main pin file. This also happens automatically within seconds, and in
+// [Client.Close]. New pins survive a process exit even without Sync. If no client uses the pins, call Sync before you
+// remove their directory, because the automatic write would create files in it.
 func (p *Pins) Sync() error { return p.store.RetryLocked(p.store.Sync) }
 
 // Add pins a key that you obtained from its owner, which avoids trust on first use. principal is the name in the

@@ -37,8 +37,7 @@ func (r *receiptRequest) addTo(h *wire.ClearHeader) {
 
 // requestReceipt finds the receipt mailbox of a message for b, if the message asks for a receipt. o may be nil.
 //
-// It refuses a message for which no receipt can arrive. Both settings that allow a receipt require feature level 4, so
-// this also keeps the request from an older node, which would store the message and ignore the request.
+// It refuses a message for which no receipt can arrive.
 func (b *mailbox) requestReceipt(ctx context.Context, o *sendOptions) error {
 	if o == nil || o.receipt == nil {
 		return nil
@@ -51,9 +50,6 @@ func (b *mailbox) requestReceipt(ctx context.Context, o *sendOptions) error {
 	ref, err := b.checkReceiptRoute(ctx, home, recordFresh)
 	if errs.Is(err, CodeReceiptMailbox) || errs.Is(err, CodeReceiptUndeliverable) {
 		ref, err = b.checkReceiptRoute(ctx, home, 0) // a setting may just have changed
-	}
-	if errs.Is(err, CodeReceiptUndeliverable) && b.c.transport.Hello().Capabilities&wire.CapReceipts == 0 {
-		return noReceiptsYet()
 	}
 	o.receipt = &receiptRequest{home.name, ref}
 	return err
@@ -96,8 +92,4 @@ func (r *receiptRequest) forgetMailbox(c *Client) {
 	if home, err := c.mailbox(r.mailbox); err == nil {
 		home.markOutdated(r.ref)
 	}
-}
-
-func noReceiptsYet() *Error {
-	return errs.As(errs.NotYet(errs.New(CodeUnsupported, nil, "the cluster does not support receipts")))
 }

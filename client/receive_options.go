@@ -42,8 +42,8 @@ func Max(n int) ReceiveOption { return receiveFunc(func(o *receiveOptions) { o.m
 func MaxBytes(n int) ReceiveOption { return receiveFunc(func(o *receiveOptions) { o.bytes = n }) }
 
 // StopWaiting ends the [Wait] when stop is closed. Unlike after the end of its context, Receive then returns only when
-// the node has answered, and with the messages that were already leased. Nodes up to version 0.5.0 answer only when a
-// message arrives or the wait is over. The option cannot be used with a wildcard pattern.
+// the node has answered, and with the messages that were already leased. The option cannot be used with a wildcard
+// pattern.
 func StopWaiting(stop <-chan struct{}) ReceiveOption {
 	return receiveFunc(func(o *receiveOptions) { o.stop = stop })
 }
@@ -103,7 +103,7 @@ func (LargeOption) subscribe(o *subscribeOptions) { o.large = true }
 type Empty = wire.Empty
 
 // WhyEmpty makes Receive store in *why the reason that it returned no messages. No reason is reported if Receive
-// returns messages, if the mailbox is a wildcard pattern, or if the cluster is too old to support this option.
+// returns messages, or if the mailbox is a wildcard pattern.
 func WhyEmpty(why *Empty) ReceiveOption {
 	return receiveFunc(func(o *receiveOptions) { o.why = why })
 }

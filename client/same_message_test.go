@@ -50,14 +50,15 @@ func TestResumeRefusesAnotherMessage(t *testing.T) {
 		received.ID, received.Body = MessageID{}, nil // A program may change the fields.
 		handle, next := received.Handle(), f.restarted(t, bob)
 		parsed, _ := ParseHandle(handle)
-		for _, text := range []string{handle, wire.EncodeHandle(parsed)} { // The second is a handle of 0.3.0.
-			m, err := next.Resume(t.Context(), "box", text)
-			if err != nil {
-				t.Fatal(err)
-			}
-			if _, err := m.Reply(t.Context(), nil); err != nil || m.Handle() != handle {
-				t.Errorf("the resumed message has the handle %s, and its reply the error %v", m.Handle(), err)
-			}
+		m, err := next.Resume(t.Context(), "box", handle)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := m.Reply(t.Context(), nil); err != nil || m.Handle() != handle {
+			t.Errorf("the resumed message has the handle %s, and its reply the error %v", m.Handle(), err)
+		}
+		if _, err := next.Resume(t.Context(), "box", wire.EncodeHandle(parsed)); !errors.Is(err, CodeBadRequest) {
+			t.Errorf("a handle without its digest: %v", err)
 		}
 		for _, other := range []struct {
 			from      *Client

@@ -170,8 +170,6 @@ func (s *sealer) applyTTL(p *Pending, now, here time.Time) error {
 		return errs.New(CodeBadRequest, nil, "the TTL of a message must be at least 1m")
 	case o.left <= 0:
 		return errs.New(CodeExpired, nil, "the message's TTL has passed")
-	case s.c.transport.Hello().Capabilities&wire.CapLife == 0:
-		return ttlUnsupported()
 	}
 	end := uint32((now.Add(o.left).UnixMilli() + 59_999) / 60_000)
 	p.header.NotAfterMinutes = min(p.header.NotAfterMinutes, end)
@@ -183,13 +181,6 @@ type expiresFirstError struct{ at time.Time }
 
 func (e expiresFirstError) Error() string {
 	return "the message would expire at " + e.at.Format(time.RFC3339) + ", before it is due"
-}
-
-// ttlUnsupported returns the error for a message with its own TTL, if the nodes do not support that.
-func ttlUnsupported() *Error {
-	e := errs.New(CodeUnsupported, nil, "the nodes do not support per-message TTLs")
-	e.Hint = "Upgrade all nodes, or send the message without a TTL"
-	return e
 }
 
 // sealError converts a failure to seal into an [Error] with a fitting code.

@@ -85,16 +85,8 @@ func (p *Pending) classifyFailure(e *Error, box *mailbox, s *sendSession) sendDe
 		d.err.Retryable, d.err.RetryAfter = true, askForRoomEvery
 	case code == wire.CodeReceiptMailbox && o != nil && o.receipt != nil:
 		o.receipt.forgetMailbox(box.c)
-	case code == wire.CodeUnsupported && o != nil && o.receipt != nil:
-		d.err = noReceiptsYet()
-	case code == wire.CodeUnsupported && o != nil && o.order.set:
-		d.err = errs.As(errs.NotYet(errs.New(CodeUnsupported, nil, "the cluster does not support ordering keys")))
-	case code == wire.CodeUnsupported && o != nil && o.priority != PriorityNormal:
-		d.err = errs.As(errs.NotYet(errs.New(CodeUnsupported, nil, "the cluster does not support priorities")))
 	case code == wire.CodeBadRequest && o != nil && o.priority != PriorityNormal:
 		d.err = priorityRefused(o.due > 0)
-	case code == wire.CodeUnsupported && o != nil && o.due > 0:
-		d.err = errs.As(errs.NotYet(errs.New(CodeUnsupported, nil, "the cluster does not support delayed messages")))
 	case code == wire.CodeBadRequest && o != nil && o.due > 0:
 		d.err = errs.New(CodeBadRequest, nil, "the message would expire before it is due")
 		d.err.Hint = "Choose a shorter delay, or ask the mailbox's owner to set a longer TTL"
@@ -119,9 +111,6 @@ func (p *Pending) classifyFailure(e *Error, box *mailbox, s *sendSession) sendDe
 		p.fixed++
 		if p.fixed > fixesMost {
 			d.retry = retryNever
-			if code == wire.CodeClockSkew && o != nil && o.life > 0 {
-				d.err = ttlUnsupported() // an older node accepts only the mailbox's TTL
-			}
 		}
 	case d.retry == retryNever && d.err.Retryable && !o.failsFast(e):
 		d.retry = retryLater

@@ -2,7 +2,6 @@ package client
 
 import (
 	"testing"
-	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/pinstore"
@@ -36,13 +35,10 @@ func TestClassifySendErrors(t *testing.T) {
 		{name: "piece", err: node(wire.CodePreconditionFailed), message: Pending{extra: &sendOptions{piece: true}},
 			retry: retryNow},
 		{name: "delayed", err: node(wire.CodeBadRequest), message: Pending{extra: &sendOptions{due: 1}}},
-		{name: "delayed", err: node(wire.CodeUnsupported), message: Pending{extra: &sendOptions{due: 1}}},
 		{name: "last repair", err: node(wire.CodeSessionUnknown), message: Pending{fixed: fixesMost - 1},
 			retry: retryNow, repair: repairSessionHeader},
 		{name: "too many repairs", err: node(wire.CodeSessionUnknown), message: Pending{fixed: fixesMost},
 			repair: repairSessionHeader},
-		{name: "own TTL on an old node", err: node(wire.CodeClockSkew), repair: repairResolve, code: CodeUnsupported,
-			message: Pending{fixed: fixesMost, extra: &sendOptions{life: time.Hour}}},
 		{name: "exhausted", err: local(CodeBadRequest, envelope.ErrSessionExhausted), retry: retryNow,
 			repair: repairNewSession},
 		{name: "due too late", err: local(CodeBadRequest, expiresFirstError{}), message: Pending{rechecked: true}},

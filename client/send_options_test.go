@@ -78,8 +78,7 @@ func TestDelayInALongerLife(t *testing.T) {
 	})
 }
 
-// A message with a life of its own ends then, never before, and not later than the mailbox allows. What nodes cannot do
-// is an error.
+// A message with a life of its own ends then, never before, and not later than the mailbox allows.
 func TestTTL(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake(t, 1)
@@ -106,14 +105,6 @@ func TestTTL(t *testing.T) {
 			if _, err := alice.Send(t.Context(), "box", []byte("x"), TTL(ttl)); !errs.Is(err, CodeBadRequest) {
 				t.Errorf("a life of %v: %v", ttl, err)
 			}
-		}
-	})
-	synctest.Test(t, func(t *testing.T) {
-		f := newFake(t, 1)
-		f.caps = 0
-		alice, _ := pair(t, f)
-		if _, err := alice.Send(t.Context(), "box", []byte("x"), TTL(time.Hour)); !errs.Is(err, CodeUnsupported) {
-			t.Errorf("nodes that do not know lives: %v", err)
 		}
 	})
 }

@@ -164,9 +164,6 @@ func (s *settler) sendOnce(ctx context.Context, round []*verdictFrame) (left []*
 	if err != nil {
 		return round, errs.As(err)
 	}
-	if c.Hello.Capabilities&wire.CapPatterns == 0 {
-		round = splitByLease(round)
-	}
 	for _, g := range round {
 		if g.call, err = c.Begin(g.buildRequest()); err != nil {
 			g.call = nil
@@ -275,8 +272,8 @@ func (g *verdictFrame) reportResults(e *Error, reply *wire.LeaseReply) {
 			} else if v := g.key.verdict; v.kind == verdictExtend && op.lease != nil {
 				left := time.Duration(cmp.Or(reply.LeaseMillis, v.leaseMillis)) * time.Millisecond
 				op.lease.noteExtension(cmp.Or(left, op.lease.duration()))
-			} else if v.kind == verdictNack {
-				err = op.handleNackResult(v, reply.Died(i))
+			} else if v.kind == verdictNack && reply.Died(i) && op.died != nil {
+				op.died()
 			}
 		}
 		if err == nil {
@@ -312,20 +309,6 @@ func asErrorOrNil(err error) *Error {
 		return nil
 	}
 	return errs.As(err)
-}
-
-// handleNackResult calls op.died if an accepted nack has made its message a dead letter. It returns an error if a final
-// nack has not done so.
-func (op *settleOp) handleNackResult(v verdict, died bool) *Error {
-	switch {
-	case died && op.died != nil:
-		op.died()
-	case !died && v.final:
-		return errs.As(errs.NotYet(&Error{Code: CodeUnsupported, Outcome: Unknown,
-			Detail: "the cluster cannot dead-letter a message immediately yet, and counted an ordinary " +
-				"failure instead"}))
-	}
-	return nil
 }
 
 // ack is the verdict that a message is done with. Unlike other verdicts, acks of many leases share a frame.
@@ -372,21 +355,6 @@ func (all acks) cutFirstLease() (first, rest acks) {
 // isRepeat reports whether an ack is for the same message as the one before it.
 func (all acks) isRepeat(i int) bool {
 	return i > 0 && all[i].seq == all[i-1].seq && all[i].sameLease(&all[i-1])
-}
-
-// splitByLease divides the frames of a round for a node that knows no ack_many.
-func splitByLease(round []*verdictFrame) (divided []*verdictFrame) {
-	for _, g := range round {
-		if g.acks == nil {
-			divided = append(divided, g)
-		}
-		for rest := g.acks; len(rest) > 0; {
-			part := &verdictFrame{sent: g.sent, receipts: g.receipts}
-			part.acks, rest = rest.cutFirstLease()
-			divided = append(divided, part)
-		}
-	}
-	return divided
 }
 
 // buildRequest returns the request for the acks: an Ack if they share a lease, and otherwise an AckMany.

@@ -15,8 +15,6 @@ import (
 //   - The messages that [PerKey] allows can be settled in any order. One that returns is available at once, even while
 //     later ones of its key are leased.
 //   - The cluster records [Message.FirstReceived], and does not round the mailbox's TTL up to a whole minute.
-//
-// Below feature level 5, the usual rules apply with PerKey(1); see [MailboxDescription.SQSRules].
 func SQSRules() ReceiveOption { return receiveFunc(func(o *receiveOptions) { o.sqs = true }) }
 
 // AttemptID names a call of Receive, and implies [SQSRules]. For five minutes, a call with the same id from any process
@@ -40,8 +38,8 @@ func (o *receiveOptions) addSQSRules(m *wire.Pull) {
 // and counts no attempt. The message can then be settled as usual. Get it with [Client.FindByHandle] just before, which
 // checks that its sequence number still stands for it.
 //
-// Retake fails with [CodeLeaseLost] if the message is gone, is a dead letter or would overtake another of its key, if
-// the principal does not own the mailbox, and below feature level 5.
+// Retake fails with [CodeLeaseLost] if the message is gone, is a dead letter or would overtake another of its key, or
+// if the principal does not own the mailbox.
 func (m *Message) Retake(ctx context.Context, d time.Duration) error {
 	return m.extend(ctx, verdict{kind: verdictExtend, leaseMillis: leaseMillis(d), retake: true})
 }
@@ -50,8 +48,7 @@ func (m *Message) Retake(ctx context.Context, d time.Duration) error {
 // until the mailbox is purged, the identity's sends with the same id store nothing, whatever their bodies are. They
 // return the first message's result, with [Sent.Duplicate] set.
 //
-// It cannot be combined with [Key], and is not available for fan-outs and [Client.SendReader]. Below feature level 5,
-// the send fails with [CodeUnsupported].
+// It cannot be combined with [Key], and is not available for fan-outs and [Client.SendReader].
 func DedupID(id string) SendOption {
 	return func(p *Pending) { p.options().dedup = &dedupID{text: id} }
 }

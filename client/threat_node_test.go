@@ -66,7 +66,7 @@ func TestNodesSeeNoPlaintext(t *testing.T) {
 func TestNoWayOfSendingSealsToAFalseOwner(t *testing.T) {
 	for _, name := range []string{"bob", "mallory"} {
 		withPair(t, func(t *testing.T, f *fakeCluster, alice, bob *Client) {
-			f.change(func() { f.caps, f.opens = f.caps|wire.CapFanout, OpensAll })
+			f.change(func() { f.opens = OpensAll })
 			mustSend(t, alice, "box", "this pins bob")
 			f.usurp(t, bob, "box", newIdentity(t, name))
 			ctx, large := t.Context(), strings.NewReader(strings.Repeat("x", 2*wire.BodyBytes))

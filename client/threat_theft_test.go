@@ -156,7 +156,7 @@ func TestStolenEpochKeyIsNoIdentity(t *testing.T) {
 
 func TestRecipientCannotForgeAFanout(t *testing.T) {
 	f := newFake(t, 1)
-	f.change(func() { f.caps, f.opens = f.caps|wire.CapFanout, OpensShared })
+	f.change(func() { f.opens = OpensShared })
 	alice, bob := pair(t, f)
 	eve := f.client(t, "eve")
 	mustCreate(t, eve, "eves")

@@ -348,12 +348,15 @@ func TestWaitingCopiesHoldNoBodies(t *testing.T) {
 func TestSharedBodyThatBecomesACopyKeepsItsID(t *testing.T) {
 	for _, opts := range [][]SendOption{nil, {Key("k")}} {
 		synctest.Test(t, func(t *testing.T) {
-			f, alice, names := fanoutFake(t, wire.CapFanout)
+			f, alice, names := fanoutFake(t)
 			f.onRequest(func(r *fakeRequest) fault {
-				if r.t == wire.TypeFanout {
-					f.caps &^= wire.CapFanout
+				if r.t != wire.TypeFanout {
+					return fault{}
+				} else if len(taken[*wire.Fanout](f)) == 0 {
+					return fault{after: true}
 				}
-				return fault{after: r.t == wire.TypeFanout}
+				f.change(func() { f.opens = 0 })
+				return fault{failure: refuseWith(wire.CodeMailboxGone)}
 			})
 			results, err := alice.Fanout(t.Context(), names[:1], []byte("x"), opts...)
 			if r := results[0]; err != nil || r.Shared || !r.Duplicate || r.Seq != 1 {

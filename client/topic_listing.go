@@ -40,7 +40,7 @@ func (c *Client) listSubscribers(ctx context.Context, topic string) (list subscr
 		list, err = c.topics.Fresh(ctx, c.transport, topic, fetch)
 		return err
 	})
-	return list, errs.NotYet(err)
+	return list, err
 }
 
 // explainEmptyTopic returns the error of a topic that no mailbox matches.

@@ -131,15 +131,13 @@ func Fail(code uint32) NackOption {
 }
 
 // Final moves the message to the dead-letter queue immediately, with the reason "verdict". [Client.Requeue] moves it
-// back. While a cluster upgrade is unfinished, the cluster counts an ordinary failure instead and the nack returns
-// [CodeUnsupported].
+// back.
 func Final() NackOption {
 	return func(v *verdict) { v.nack, v.final = wire.NackReject, true }
 }
 
 // Release returns the message as if it had never been delivered. [Fail] and [Final] take precedence over it. A handler
 // that releases a message without a [Delay] pauses for 100 ms, because it is likely to get the same message again.
-// Nodes of version 0.1.0 ignore a Delay that is combined with Release.
 func Release() NackOption {
 	return func(v *verdict) {
 		if v.nack != wire.NackReject {

@@ -92,7 +92,7 @@ func (c *Client) EnsureGrant(ctx context.Context, spec GrantSpec) (g Grant, late
 	}
 	var reply wire.GrantAddReply
 	if err := c.t.ToGroup(ctx, transport.ControlGroup, m, &reply); err != nil {
-		return Grant{}, nil, errs.NotYet(err)
+		return Grant{}, nil, err
 	}
 	return Grant{reply.ID, spec.Subject, set.Names(), spec.Resource, reply.Limits()}, reply.Late, nil
 }
@@ -213,7 +213,7 @@ type PrincipalCertificate struct {
 // Principals is the result of [Client.Principals].
 type Principals struct {
 	ByName map[string]*Principal
-	// Complete is true if the cluster records the certificates that clients connect with (feature level 4 and later).
+	// Complete is true if the cluster records the certificates that clients connect with.
 	Complete   bool
 	Unanswered []string // nodes that did not respond; their connections are not counted
 }

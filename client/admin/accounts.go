@@ -43,8 +43,7 @@ type Invitation struct {
 	Links []string // one for each sealmq-web that the cluster knows; each contains the code
 }
 
-// AddAccount creates an account and returns its invitation. The principal must be an operator, and the cluster needs
-// feature level 4.
+// AddAccount creates an account and returns its invitation. The principal must be an operator.
 func (c *Client) AddAccount(ctx context.Context, name string, role Role) (Invitation, error) {
 	number, err := wireRole(role)
 	if err != nil {

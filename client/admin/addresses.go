@@ -37,7 +37,7 @@ type AddressChange struct {
 
 // AddAddresses adds ranges to the rule of a subject, and creates the rule if there is none. The nodes close the
 // connections that the rule does not allow. It returns all ranges of the rule, and the nodes that have not applied the
-// change yet. It needs feature level 4.
+// change yet.
 func (c *Client) AddAddresses(ctx context.Context, change AddressChange) ([]netip.Prefix, []string, error) {
 	return c.changeAddresses(ctx, change, false)
 }

@@ -44,9 +44,9 @@ func (c *Client) AuditLog(ctx context.Context, after uint64, since time.Time) (A
 	return c.fetchAuditPage(ctx, transport.ControlGroup, after, since)
 }
 
-// AccessRecords is like [Client.AuditLog], but reads the access records of a mail group, from 1 to
-// [Client.MailGroups]. They say who has sent and read the messages of mailboxes with the setting audit=access. Each
-// group has its own hash chain. It needs feature level 4.
+// AccessRecords is like [Client.AuditLog], but reads the access records of a mail group, from 1 to [Client.MailGroups].
+// They say who has sent and read the messages of mailboxes with the setting audit=access. Each group has its own hash
+// chain.
 func (c *Client) AccessRecords(ctx context.Context, group uint16, after uint64, since time.Time) (AuditPage, error) {
 	if groups, err := c.MailGroups(ctx); err != nil {
 		return AuditPage{}, err
@@ -77,7 +77,7 @@ func (c *Client) fetchAuditPage(ctx context.Context, group uint16, after uint64,
 		m.SetGroup(group)
 	}
 	if err := c.t.ToGroup(ctx, group, m, &reply); err != nil {
-		return AuditPage{}, errs.NotYet(c.explainDenial(err))
+		return AuditPage{}, c.explainDenial(err)
 	}
 	page := AuditPage{Dropped: reply.Dropped, Last: reply.Last, Hash: reply.Hash}
 	for _, event := range reply.Events {

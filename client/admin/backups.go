@@ -37,15 +37,15 @@ type Backups struct {
 	NewestFiles, NewestReusedRuns int64
 
 	Damage BackupDamage
-	// Nodes reports which nodes can use the destination. It is empty if the responding node runs version 0.2.0.
+	// Nodes reports which nodes can use the destination.
 	Nodes []BackupNode
 	// OldestSecrets is the start time of the oldest run whose secrets may still be at the destination, as of the last
-	// backup. It is zero if there is no such run, or if the responding node runs version 0.2.0.
+	// backup. It is zero if there is no such run.
 	OldestSecrets time.Time
 	Kit           BackupKit   // the newest recovery kit that was reported with [Client.NoteKit]
-	Drill         BackupDrill // the newest drill that was reported at feature level 7
-	// Newer lists the backups with entries that "sealmq recover" has lost. It needs feature level 7. Each remains until
-	// it is pruned, or [Client.DismissNewerBackups] is called.
+	Drill         BackupDrill // the newest drill that was reported
+	// Newer lists the backups with entries that "sealmq recover" has lost. Each remains until it is pruned, or
+	// [Client.DismissNewerBackups] is called.
 	Newer []NewerBackup
 	// Uncompared is why a recovered cluster cannot tell whether Newer is complete. It is usually empty.
 	Uncompared string
@@ -215,7 +215,7 @@ func (c *Client) Backups(ctx context.Context) (*Backups, error) {
 }
 
 // CurrentBackups is like [Client.Backups], but the status includes everything that the cluster committed before the
-// call. It needs a quorum. Use it to decide what to delete. Nodes of 0.2.0 answer as they do for [Client.Backups].
+// call. It needs a quorum. Use it to decide what to delete.
 func (c *Client) CurrentBackups(ctx context.Context) (*Backups, error) {
 	var m wire.BackupStatus
 	m.SetCurrent()
@@ -224,8 +224,8 @@ func (c *Client) CurrentBackups(ctx context.Context) (*Backups, error) {
 }
 
 // BackupsWithFiles is like [Client.Backups], but the node also reads the newest manifest at the destination, to set
-// [Backups.NewestFiles]. That remains 0 if the caller is not an operator, if the destination does not answer within a
-// few seconds, or if the node runs version 0.5.0 or earlier.
+// [Backups.NewestFiles]. That remains 0 if the caller is not an operator, or if the destination does not answer within
+// a few seconds.
 func (c *Client) BackupsWithFiles(ctx context.Context) (*Backups, error) {
 	var m wire.BackupStatus
 	m.SetCountFiles()
@@ -263,8 +263,8 @@ type BackupOptions struct {
 const backupLook = 100 * time.Millisecond
 
 // CreatePartialBackup is like [Client.CreateBackup] for a cluster that has lost all copies of some mail groups. The
-// backup takes those groups from an earlier one, and all others from the cluster. It needs feature level 5, and fails
-// with client.CodePreconditionFailed if one of the groups has a leader.
+// backup takes those groups from an earlier one, and all others from the cluster. It fails with
+// client.CodePreconditionFailed if one of the groups has a leader.
 func (c *Client) CreatePartialBackup(ctx context.Context, lostGroups []int, o BackupOptions) (*Backups, error) {
 	if o.Full {
 		return nil, errs.New(errs.CodeBadRequest, nil, "a backup with lost groups cannot be a full one")
@@ -326,8 +326,6 @@ func (c *Client) NoteVerified(ctx context.Context, b Backup) (*Backups, error) {
 // NoteDamage reports damaged or missing files at the destination. The cluster clears [Backups.Verified] and creates a
 // backup that depends on none of these files. Only the first 32 of d.Names are used. If d.Objects is greater than the
 // number of names used, the new backup is a full backup.
-//
-// Below feature level 4, the new backup is always a full backup, and [Backups.Damage] stays zero.
 func (c *Client) NoteDamage(ctx context.Context, d BackupDamage) (*Backups, error) {
 	m := wire.BackupCreate{Full: d.Whole == 0} // for nodes that skip the option
 	m.SetDamage(wire.BackupDamage{
@@ -340,15 +338,14 @@ func (c *Client) NoteDamage(ctx context.Context, d BackupDamage) (*Backups, erro
 	return c.sendBackupRequest(ctx, &m)
 }
 
-// NoteKit records in the cluster that a recovery kit has been created. It fails with client.CodeUnsupported below
-// feature level 4.
+// NoteKit records in the cluster that a recovery kit has been created.
 func (c *Client) NoteKit(ctx context.Context, kit BackupKit) (*Backups, error) {
 	var m wire.BackupVerified
 	m.SetKit(wire.BackupKit{MadeMillis: kit.Made.UnixMilli(), Digest: kit.Digest})
 	return c.sendBackupRequest(ctx, &m)
 }
 
-// NoteDone removes entries from [Backups.ToDo]. It fails with client.CodeUnsupported below feature level 4.
+// NoteDone removes entries from [Backups.ToDo].
 func (c *Client) NoteDone(ctx context.Context, texts ...string) (*Backups, error) {
 	var m wire.BackupVerified
 	m.SetDone(texts)

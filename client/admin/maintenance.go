@@ -71,11 +71,6 @@ func (c *Client) ConfirmClock(ctx context.Context) error {
 		return nil
 	}
 	for _, g := range status.Groups {
-		if g.Level < levelClock {
-			e := errs.New(errs.CodeUnsupported, nil, "the cluster's upgrade is not finished, so its time cannot be set")
-			e.Hint = "Upgrade all nodes, and finish the upgrade first"
-			return e
-		}
 		m := &wire.ClockConfirm{Group: g.Group, TimeMillis: c.t.Rig.Now().UnixMilli()}
 		err := c.t.ToGroup(ctx, g.Group, m, &wire.Done{})
 		if e, ok := errors.AsType[*errs.Error](err); ok && e.Code == errs.CodePreconditionFailed {
@@ -87,9 +82,6 @@ func (c *Client) ConfirmClock(ctx context.Context) error {
 	}
 	return nil
 }
-
-// levelClock is the feature level from which on the time of a group can be set.
-const levelClock = 4
 
 // NodeStart identifies one run of a node, from its start until it stops.
 type NodeStart struct {

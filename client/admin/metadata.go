@@ -28,7 +28,7 @@ type MetadataQuery struct {
 }
 
 // Metadata asks the leader of every group what it holds about a principal, and fails if one does not answer. Every
-// principal may ask about itself. Otherwise it needs the admin permission on ">". It needs feature level 4.
+// principal may ask about itself. Otherwise it needs the admin permission on ">".
 func (c *Client) Metadata(ctx context.Context, q MetadataQuery) (all []Metadata, err error) {
 	if err := checkPrincipal(q.Principal); err != nil {
 		return nil, err

@@ -136,8 +136,8 @@ func (c *Client) Layout(ctx context.Context) (*Layout, error) {
 // AddNode lets a node join the cluster at the given addresses. The node also needs certificates and a data directory,
 // which "sealmq node add" creates.
 //
-// Like the other calls that change nodes, AddNode requires an operator and feature level 4, and is safe to repeat. It
-// returns once the cluster has recorded the change. [Client.Layout] shows the progress.
+// Like the other calls that change nodes, AddNode requires an operator, and is safe to repeat. It returns once the
+// cluster has recorded the change. [Client.Layout] shows the progress.
 func (c *Client) AddNode(ctx context.Context, name, client, peer string) error {
 	return c.AddNodeInZone(ctx, name, client, peer, "")
 }
@@ -221,23 +221,23 @@ func (c *Client) askControl(ctx context.Context, m, reply wire.Message) error {
 }
 
 // AcceptVoters makes groups with this many voters count as healthy, although they have lost others. The next loss of a
-// voter degrades the cluster again. It requires feature level 5.
+// voter degrades the cluster again.
 func (c *Client) AcceptVoters(ctx context.Context, voters int) error {
 	if voters < 1 || voters > 255 {
 		return errs.New(errs.CodeBadRequest, nil, "accept-voters must be from 1 to the number of copies")
 	}
 	m := new(wire.ClusterSet)
 	m.SetAcceptVoters(uint8(voters))
-	return errs.NotYet(c.askControl(ctx, m, &wire.Done{}))
+	return c.askControl(ctx, m, &wire.Done{})
 }
 
 // SetLeaderZone makes the nodes of a zone lead the groups while they are healthy. With "", all nodes share that work.
-// The cluster refuses a zone that has no node. It requires feature level 6.
+// The cluster refuses a zone that has no node.
 func (c *Client) SetLeaderZone(ctx context.Context, zone string) error {
 	if zone != "" && wire.CheckPrincipal(zone) != nil {
 		return errs.New(errs.CodeBadRequest, nil, "leader-zone must be an ASCII name without spaces")
 	}
 	m := new(wire.ClusterSet)
 	m.SetLeaderZone(zone)
-	return errs.NotYet(c.askControl(ctx, m, &wire.Done{}))
+	return c.askControl(ctx, m, &wire.Done{})
 }

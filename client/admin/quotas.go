@@ -15,7 +15,7 @@ const EveryOwner = ">"
 // SetQuota limits the total size of the messages in all mailboxes of an owner. While the owner has reached its quota,
 // sends and imports to these mailboxes fail with client.CodeFull. The sizes are added up once a second, so an owner can
 // exceed its quota by what is sent in that time. If bytes is 0, the quota is removed. The principal must be an
-// operator, and the cluster needs feature level 4.
+// operator.
 func (c *Client) SetQuota(ctx context.Context, owner string, bytes uint64) error {
 	if err := checkPrincipal(owner); err != nil {
 		return err

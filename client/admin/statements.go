@@ -12,17 +12,17 @@ import (
 )
 
 // PutStatements stores signed names and titles in the cluster, where clients look them up. The call is idempotent. It
-// requires the admin permission on ">", except for statements about the principal itself, and feature level 4.
-// docs/reference/formats.md describes a statement. If a title was withdrawn, the error wraps a [WithdrawnError].
+// requires the admin permission on ">", except for statements about the principal itself. docs/reference/formats.md
+// describes a statement. If a title was withdrawn, the error wraps a [WithdrawnError].
 func (c *Client) PutStatements(ctx context.Context, statements [][]byte) error {
 	return c.putStatements(ctx, statements, false)
 }
 
 // WithdrawTitles removes the titles from the cluster that say the same as these, and have the same signer or its
-// predecessor. From feature level 5, nodes refuse these titles and their renewals for good. A compromised node can go
-// on showing a title until it expires.
+// predecessor. Nodes refuse these titles and their renewals for good. A compromised node can go on showing a title
+// until it expires.
 //
-// From feature level 5, it also takes signed names. They stay valid, but a restore does not put them up for renewal.
+// It also takes signed names. They stay valid, but a restore does not put them up for renewal.
 func (c *Client) WithdrawTitles(ctx context.Context, titles [][]byte) error {
 	return c.putStatements(ctx, titles, true)
 }
@@ -33,7 +33,7 @@ func (c *Client) putStatements(ctx context.Context, statements [][]byte, withdra
 	for some := range slices.Chunk(statements, wire.StatementItems) {
 		m, reply := &wire.StatementPut{Withdraw: withdraw, Statements: some}, new(wire.Done)
 		m.SetListsWithdrawn()
-		if err := c.askNames(ctx, m, reply); err != nil {
+		if err := c.askControl(ctx, m, reply); err != nil {
 			return err
 		}
 		for _, t := range reply.Withdrawn(m) {
@@ -60,11 +60,11 @@ type WithdrawnTitle struct {
 }
 
 // Statements returns all signed names and titles that the cluster stores, unverified. It requires the admin permission
-// on ">", and feature level 4.
+// on ">".
 func (c *Client) Statements(ctx context.Context) (all [][]byte, err error) {
 	for m := new(wire.StatementList); ; {
 		var page wire.StatementListReply
-		if err := c.askNames(ctx, m, &page); err != nil {
+		if err := c.askControl(ctx, m, &page); err != nil {
 			return nil, err
 		}
 		for _, b := range page.Statements {
@@ -90,7 +90,7 @@ func (c *Client) UnblockedCertificates(ctx context.Context) ([][]byte, error) {
 
 // PendingRenewals returns those of [Client.Certificates] that are renewals, and whose holders may start with a
 // certificate of a former CA or organisation key, or from before names were enforced. A holder leaves the list by
-// connecting with a saved certificate that has the current rules. The list is empty below feature level 5.
+// connecting with a saved certificate that has the current rules.
 func (c *Client) PendingRenewals(ctx context.Context) ([][]byte, error) {
 	return c.listCertificates(ctx, certificateFilter{onlyPending: true})
 }
@@ -100,7 +100,7 @@ type certificateFilter struct{ onlyPending, withRetired bool }
 func (c *Client) listCertificates(ctx context.Context, f certificateFilter) (all [][]byte, err error) {
 	for m := (&wire.PrincipalList{Limit: wire.PageItems, Certificates: true}); ; {
 		var page wire.PrincipalListReply
-		if err := c.askNames(ctx, m, &page); err != nil {
+		if err := c.askControl(ctx, m, &page); err != nil {
 			return nil, err
 		}
 		for _, item := range page.Items {
@@ -117,9 +117,4 @@ func (c *Client) listCertificates(ctx context.Context, f certificateFilter) (all
 		}
 		m.After = page.Next
 	}
-}
-
-// askNames is like askControl, for a request about signed names. Its error explains an upgrade that is not finished.
-func (c *Client) askNames(ctx context.Context, m, reply wire.Message) error {
-	return errs.NotYet(c.askControl(ctx, m, reply))
 }

@@ -46,7 +46,7 @@ type NodeStatus struct {
 	// SlowDisk is true if the node's disk is far slower than those of the others. It still votes, but avoids leading.
 	SlowDisk bool
 
-	Info *wire.NodeInfo // the node's own details; nil if it did not respond or runs an older version
+	Info *wire.NodeInfo // the node's own details; nil if it did not respond
 	Err  error          // why the node did not respond
 }
 
@@ -87,8 +87,7 @@ func (c *Client) Status(ctx context.Context) (*Status, error) {
 			}
 			failures[i] = err
 			if err == nil {
-				replies[i], backups[i], infos[i] = &reply, askBackups(ctx, conn, &reply), fetchNodeInfo(ctx, conn,
-					&reply)
+				replies[i], backups[i], infos[i] = &reply, askBackups(ctx, conn), fetchNodeInfo(ctx, conn)
 			}
 		})
 	}
@@ -128,28 +127,23 @@ func (c *Client) Status(ctx context.Context) (*Status, error) {
 	return s, nil
 }
 
-// fetchNodeInfo asks a node about itself, if its status says that it knows the question.
-func fetchNodeInfo(ctx context.Context, c *transport.Conn, status *wire.ClusterStatusReply) *wire.NodeInfo {
+// fetchNodeInfo asks a node about itself. It returns nil if the node does not say.
+func fetchNodeInfo(ctx context.Context, c *transport.Conn) *wire.NodeInfo {
 	var reply wire.NodeInfo
-	knows := func(n wire.NodeStatus) bool { return n.Node == status.Node && n.Level() > levelUnsaid }
-	if !slices.ContainsFunc(status.Nodes, knows) || c.RoundTrip(ctx, &wire.NodeShow{}, &reply) != nil {
+	if c.RoundTrip(ctx, &wire.NodeShow{}, &reply) != nil {
 		return nil
 	}
 	return &reply
 }
 
-// askBackups asks a node how backups stand, if its status says that it knows of such a thing.
-func askBackups(ctx context.Context, c *transport.Conn, status *wire.ClusterStatusReply) *Backups {
+// askBackups asks a node how backups stand. It returns nil if the node does not say.
+func askBackups(ctx context.Context, c *transport.Conn) *Backups {
 	var reply wire.BackupStatusReply
-	if len(status.Groups) == 0 || status.Groups[0].Level() <= levelUnsaid ||
-		c.RoundTrip(ctx, &wire.BackupStatus{}, &reply) != nil {
+	if c.RoundTrip(ctx, &wire.BackupStatus{}, &reply) != nil {
 		return nil
 	}
 	return backupsOf(&reply)
 }
-
-// levelUnsaid is the feature level of nodes that are older than telling it.
-const levelUnsaid = 2
 
 // mergeStatus merges the answers of nodes. What a node says of itself counts before what others say of it. For the
 // cluster as a whole, the answer that reports the best health counts, and among equals the one from the leader of the
@@ -169,7 +163,7 @@ func mergeStatus(answers []*wire.ClusterStatusReply) *Status {
 			Node: n.Node, Address: n.Address, State: n.State.String(), Version: n.Version, Level: int(n.Level()),
 			Zone: n.Zone(),
 		}
-		for _, a := range answers { // an older node does not say what others know
+		for _, a := range answers { // a node may not have heard from all others
 			for _, other := range a.Nodes {
 				if other.Node == n.Node {
 					state.Level = max(state.Level, int(other.Level()))
@@ -187,7 +181,6 @@ func mergeStatus(answers []*wire.ClusterStatusReply) *Status {
 				if self.Node == n.Node {
 					state.State, state.Version = self.State.String(), self.Version
 					state.CertificateEnds = transport.TimeOf(self.CertificateEnds())
-					state.Level = max(state.Level, int(self.Level()), levelUnsaid)
 				}
 			}
 		}
@@ -231,7 +224,7 @@ func (s *Status) mergeGroups(answers []*wire.ClusterStatusReply) {
 				s.TimeAhead = max(s.TimeAhead, time.Duration(ahead)*time.Millisecond)
 			}
 			into.Term, into.Commit = max(into.Term, g.Term), max(into.Commit, g.Commit)
-			into.Level = max(into.Level, int(g.Level()), levelUnsaid)
+			into.Level = max(into.Level, int(g.Level()))
 			for _, n := range g.Applied {
 				into.Applied[n.Node] = max(into.Applied[n.Node], n.Index)
 			}

@@ -42,9 +42,9 @@ func TestHealthOfNodesThatAllAnswer(t *testing.T) {
 	}
 }
 
-// During an upgrade some nodes do not tell levels, and those that do know more than the others say.
+// A node may not have heard the level of another.
 func TestLevelsOfMixedNodes(t *testing.T) {
-	// says is the level that a node knows, 0 if it is older than telling it; the groups are at level 2 or 3.
+	// says is the level that each node knows, as far as the answering node has heard.
 	answer := func(node string, says map[string]uint8, group uint8) *wire.ClusterStatusReply {
 		r := &wire.ClusterStatusReply{Node: node, Health: wire.HealthOK}
 		for _, name := range []string{"n1", "n2", "n3"} {
@@ -55,24 +55,21 @@ func TestLevelsOfMixedNodes(t *testing.T) {
 			r.Nodes = append(r.Nodes, n)
 		}
 		g := wire.GroupStatus{Group: 1, Leader: "n1"}
-		if group > 0 {
-			g.SetLevel(group)
-		}
+		g.SetLevel(group)
 		r.Groups = []wire.GroupStatus{g}
 		return r
 	}
-	none, all := map[string]uint8{}, map[string]uint8{"n1": 3, "n2": 3, "n3": 3}
-	two, mixed := map[string]uint8{"n1": 3, "n2": 3}, map[string]uint8{"n1": 3, "n2": 3, "n3": 2}
+	all, two := map[string]uint8{"n1": 8, "n2": 8, "n3": 8}, map[string]uint8{"n1": 8, "n2": 8}
+	old := map[string]uint8{"n3": 7}
 	type answers []*wire.ClusterStatusReply
 	for name, test := range map[string]struct {
 		answers
 		levels   [3]int
 		upgraded bool
 	}{
-		"all old":            {answers{answer("n1", none, 0), answer("n3", none, 0)}, [3]int{2, 0, 2}, true},
-		"one old":            {answers{answer("n1", mixed, 2), answer("n3", none, 0)}, [3]int{3, 3, 2}, false},
-		"all new":            {answers{answer("n1", all, 2)}, [3]int{3, 3, 3}, false},
-		"finished, one away": {answers{answer("n1", two, 3)}, [3]int{3, 3, 0}, true},
+		"one old":            {answers{answer("n1", two, 7), answer("n3", old, 7)}, [3]int{8, 8, 7}, false},
+		"all new":            {answers{answer("n1", all, 7)}, [3]int{8, 8, 8}, false},
+		"finished, one away": {answers{answer("n1", two, 8)}, [3]int{8, 8, 0}, true},
 	} {
 		s := mergeStatus(test.answers)
 		for i, n := range s.Nodes {

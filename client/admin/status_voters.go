@@ -6,7 +6,7 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-// setVoters takes the voters of the groups from a node's answer. If that node is too old to name them, all nodes vote.
+// setVoters takes the voters of the groups from a node's answer. If it names none, all nodes vote.
 func (s *Status) setVoters(from *wire.ClusterStatusReply) {
 	for i := range s.Groups {
 		g := &s.Groups[i]

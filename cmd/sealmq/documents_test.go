@@ -128,7 +128,7 @@ func sampleDocuments() []api.Document {
 		api.Cancelled{Kind: "Cancelled", Mailbox: "m", Messages: 1, Missing: 2, ByID: true},
 		api.DeadMoved{Kind: "DeadMoved", Mailbox: "m", Messages: 1234, DryRun: true},
 		api.DeadMoved{Kind: "DeadMoved", Mailbox: "m", Messages: 1, Missing: 1, Discarded: true},
-		api.DeadMoved{Kind: "DeadMoved", Mailbox: "m", Messages: 9, Expired: 2, Shortened: 3},
+		api.DeadMoved{Kind: "DeadMoved", Mailbox: "m", Messages: 9, Expired: 2},
 		api.Retried{Kind: "Retried", Mailbox: "m", Messages: 1234, Missing: 1},
 		api.Identity{Kind: "Identity", Name: "you", Key: "0a0b", Fingerprint: "fp", Passphrase: true},
 		api.Identity{Kind: "Identity", Name: "hr", Key: "0a0b", Fingerprint: "fp", Reclaimed: []string{"hr.inbox"},

@@ -238,10 +238,8 @@ type DeadMoved struct {
 	Messages int    `json:"messages"`
 	Missing  int    `json:"missing"` // given numbers that are not dead letters
 	DryRun   bool   `json:"dry_run"`
-	// Expired counts the requeued messages that are past their sealed expiry time. Shortened counts the messages that
-	// will be deleted before that time.
-	Expired   int `json:"expired,omitempty"`
-	Shortened int `json:"shortened,omitempty"`
+	// Expired counts the requeued messages that are past their sealed expiry time.
+	Expired int `json:"expired,omitempty"`
 
 	Discarded bool `json:"-"`
 }
@@ -258,7 +256,7 @@ func (d DeadMoved) Verb() string {
 	return what
 }
 
-// Notes returns advice about requeued messages that are expired or will be deleted early.
+// Notes returns advice about requeued messages that are expired.
 func (d DeadMoved) Notes() (lines []string) {
 	if d.Expired > 0 {
 		lines = append(lines, "past their sealed expiry time: "+count(d.Expired),
@@ -266,10 +264,6 @@ func (d DeadMoved) Notes() (lines []string) {
 				"delete the messages:",
 			"  sealmq recv "+d.Mailbox+" --expired --wait 2m",
 			"  To process them, use work --expired, sidecar --push-expired, or client.Expired in Go.")
-	}
-	if d.Shortened > 0 {
-		lines = append(lines, "removed at the end of dead-keep, before their TTL: "+count(d.Shortened),
-			"  Receive these messages soon. Messages that you requeue after sealmq upgrade finish keep their TTL.")
 	}
 	return lines
 }

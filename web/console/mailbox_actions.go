@@ -85,7 +85,7 @@ func planRequeue(v *visit) (*plan, error) {
 			r, err = v.Client.Requeue(ctx, name, v.Number("seq"))
 		}
 		n := &notice{Text: "Requeued " + plural(r.Messages, "message") + "."}
-		if notes := (api.DeadMoved{Mailbox: name, Expired: r.Expired, Shortened: r.Shortened}).Notes(); notes != nil {
+		if notes := (api.DeadMoved{Mailbox: name, Expired: r.Expired}).Notes(); notes != nil {
 			v.warn("%s", strings.Join(notes, "\n"))
 		}
 		return n, err
@@ -107,7 +107,6 @@ func requeueAll(ctx context.Context, c *client.Client, name string) (sum client.
 		r, err := c.Requeue(ctx, name, seqs...)
 		sum.Messages += r.Messages
 		sum.Expired += r.Expired
-		sum.Shortened += r.Shortened
 		if err != nil || !more {
 			return sum, err
 		}

@@ -117,6 +117,9 @@ func Unreachable(err error, detail string, args ...any) *Error {
 	return e
 }
 
+// ForOldNodes is the hint for a cluster that lacks something that the client needs.
+const ForOldNodes = "Upgrade all nodes. When no rollback is needed, have an operator run: sealmq upgrade finish --yes"
+
 // hints say what to do about a code, for codes where that is always the same.
 var hints = map[wire.Code]string{
 	wire.CodePermissionDenied: "Ask an operator to run: sealmq grant add SUBJECT ACTION RESOURCE",
@@ -138,6 +141,7 @@ var hints = map[wire.Code]string{
 		"extend the lease before it expires",
 	wire.CodeSessionLimit:       "This identity has too many sessions with the mailbox. Wait for old ones to expire",
 	wire.CodeUnsupportedVersion: "Update the older of the two programs",
+	wire.CodeUnsupported:        ForOldNodes,
 	wire.CodeWrongCluster:       "The node at this address belongs to a different cluster. Check the context",
 
 	wire.CodeReceiptMailbox: "Receipts go only to an existing mailbox that the sender owns: sealmq mailbox show NAME",
@@ -146,14 +150,8 @@ var hints = map[wire.Code]string{
 		"mailbox set NAME opens=receipts",
 }
 
-// keysYearUnknown is how a node of version 0.3.0 refuses keys-last=1y.
-const keysYearUnknown = "keys-last must be from 1 to 1"
-
 // FromCode turns a code of the protocol into an error.
 func FromCode(code wire.Code, retryAfterMillis uint32, detail string) *Error {
-	if code == wire.CodeBadRequest && detail == keysYearUnknown {
-		return As(NotYet(New(CodeUnsupported, nil, "keys-last=1y requires feature level 5")))
-	}
 	e := &Error{
 		Code:       Code(code.String()),
 		Outcome:    code.Outcome(),
@@ -178,7 +176,6 @@ func FromFailure(f *wire.Failure) *Error {
 	var unknown wire.Type
 	if _, err := fmt.Sscanf(f.Detail, "this node does not serve type_%d", &unknown); err == nil {
 		e.Detail = fmt.Sprintf("the node runs an older version, which does not support the request %v", unknown)
-		e.Hint = "Upgrade the nodes, and finish the upgrade. Check the progress with: sealmq upgrade status"
 	}
 	return e
 }
@@ -266,16 +263,6 @@ func RanOut(e *Error) bool { return e.ranOut }
 func WasDone(err error, gone Code) bool {
 	var e *Error
 	return errors.As(err, &e) && e.Code == gone && e.Outcome == wire.Unknown
-}
-
-// NotYet says what to do about a cluster that does not have what was asked for.
-func NotYet(err error) error {
-	if !Is(err, CodeUnsupported) {
-		return err
-	}
-	e := *As(err)
-	e.Hint = "Upgrade all nodes. When no rollback is needed, have an operator run: sealmq upgrade finish --yes"
-	return &e
 }
 
 // NotConnected returns the error of a call on a client that is nil or does not come from Connect.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/keystore"
 	"github.com/sealmq/sealmq/client/internal/settinglist"
 	"github.com/sealmq/sealmq/envelope"
@@ -62,59 +61,20 @@ func GenerateFirstKeys(owner *envelope.Identity, name string, id [16]byte, polic
 	return k, err
 }
 
-// ChooseDefaultYear is [AddDefaultYear] for a mailbox that the owner has just created step by step, with this id and
-// these settings. A cluster below feature level 5 leaves the mailbox as it is.
-func (k *Keeper) ChooseDefaultYear(ctx context.Context, id [16]byte, settings []setting) error {
-	known := k.box.CachedView()
-	if !wantsYearByDefault(settings) || !known.HasKeys() || known.Ref.ID != id || !k.KeepsInCluster(known) {
-		return nil
-	}
-	ring, err := k.CachedRing(known)
-	if err != nil || keysAreLocal(known, ring) {
-		return err
-	}
-	err = k.publishExtension(ctx, known, keysLastYear, KeysYear)
-	if errs.Is(err, errs.CodeUnsupported) {
-		return nil
-	} else if err != nil {
-		return err
-	}
-	k.box.MarkOutdated(known.Ref)
-	return k.noteSettings(ctx, known, []setting{keysLastYear}, true)
-}
-
-const (
-	// newClusterFor is how long a new mailbox waits for a cluster that is as new, and cannot keep keys before it has
-	// seen all of its nodes. If that was in vain, later mailboxes wait for unableFor only.
-	newClusterFor = 3 * time.Second
-	unableFor     = 300 * time.Millisecond
-)
-
-// choosePlace tells the cluster where the private keys of a new mailbox are to be, unless somebody has said so, or not
-// all nodes can keep keys yet.
-func (k *Keeper) choosePlace(ctx context.Context, known *View, local bool) *View {
+// choosePlace tells the cluster where the private keys of a new mailbox are to be, unless somebody has said so.
+func (k *Keeper) choosePlace(ctx context.Context, known *View, local bool) (*View, error) {
 	if known.Keys != wire.KeysUnset {
-		return known
+		return known, nil
 	}
 	place := keysInCluster
 	if local {
 		place = keysOnHosts
 	}
-	patience := newClusterFor
-	if k.unable.Load() {
-		patience = unableFor
-	}
-	ctx, stop := context.WithTimeout(ctx, patience)
-	defer stop()
 	m := &wire.MailboxSet{Name: k.name, ID: known.Ref.ID, Settings: []setting{place}}
-	err := k.askLeader(ctx, m, &wire.Done{})
-	k.unable.Store(err != nil)
-	if err != nil {
-		k.log.Warn("the private keys of a new mailbox are stored only on this host; to store them in the cluster, "+
-			"run: sealmq mailbox set NAME keys=cluster", "error", err)
-		return known
+	if err := k.askLeader(ctx, m, &wire.Done{}); err != nil {
+		return nil, err
 	}
 	next := *known
 	next.Keys = uint8(place.Value)
-	return &next
+	return &next, nil
 }

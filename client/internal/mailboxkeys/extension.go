@@ -66,11 +66,11 @@ func wantsYearByDefault(settings []setting) bool {
 }
 
 // AddDefaultYear adds keys-last=1y to the settings of a new mailbox, unless they have keys-last or keys=local.
-func AddDefaultYear(settings []setting) (_ []setting, added bool) {
+func AddDefaultYear(settings []setting) []setting {
 	if !wantsYearByDefault(settings) {
-		return settings, false
+		return settings
 	}
-	return append(slices.Clone(settings), keysLastYear), true
+	return append(slices.Clone(settings), keysLastYear)
 }
 
 // isDueAtVisit reports whether an owner that does not receive from a mailbox renews its key record, which senders may

@@ -3,7 +3,6 @@ package mailboxkeys
 import (
 	"context"
 	"log/slog"
-	"sync/atomic"
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/keystore"
@@ -52,8 +51,6 @@ type Owner struct {
 	nodes Nodes
 	store *keystore.Store
 	log   *slog.Logger
-
-	unable atomic.Bool // the cluster could not keep the private keys of a new mailbox
 }
 
 // NewOwner returns the owner for a client.

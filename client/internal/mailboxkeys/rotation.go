@@ -20,7 +20,9 @@ func (k *Keeper) RotateIfDue(ctx context.Context, known *View, policy envelope.P
 			return nil, err
 		}
 		policy |= inherited.Policy
-		known = k.choosePlace(ctx, known, inherited.Local)
+		if known, err = k.choosePlace(ctx, known, inherited.Local); err != nil {
+			return nil, err
+		}
 	}
 	ring, err := k.LoadRing(ctx, known)
 	if err != nil {

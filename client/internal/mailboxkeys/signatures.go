@@ -27,7 +27,7 @@ func (k *Keeper) signAndSet(ctx context.Context, id [16]byte, settings []setting
 	if err := k.signLife(ctx, m); err != nil {
 		return err
 	}
-	return errs.NotYet(k.nodes.LacksOn(k.name, wire.ActionManage, k.askLeader(ctx, m, &wire.Done{})))
+	return k.nodes.LacksOn(k.name, wire.ActionManage, k.askLeader(ctx, m, &wire.Done{}))
 }
 
 // signConsent adds the owner's consent to a request that turns signed receipts on.

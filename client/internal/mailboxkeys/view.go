@@ -35,7 +35,6 @@ type View struct {
 	Extends   bool          // the owner has signed an extension; see allowedBy
 	Consent   Consent       // to signed receipts
 	ShortTTL  time.Duration // the nodes' word for a TTL below 14 days, or 0; only for warnings
-	SQSRules  bool          // see client.MailboxDescription
 
 	Incarnation uint64           // of the node that said all this
 	Newest      *pinstore.Record // nil if the client has seen no record under this name

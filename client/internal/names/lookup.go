@@ -71,7 +71,7 @@ func (d *Directory) findStatements(ctx context.Context, q lookup) (keys, titles 
 				return n
 			})
 		}
-		return known.keys, known.titlesFor(q, func(time.Time) bool { return true }), errs.As(errs.NotYet(err))
+		return known.keys, known.titlesFor(q, func(time.Time) bool { return true }), errs.As(err)
 	}
 	answer := q.verifyAnswer(shown)
 	if q.ofName.enforced {

@@ -204,6 +204,10 @@ func (n *Node) open(ctx context.Context, address string) (*Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+	if c.Hello.Capabilities&RequiredCapabilities != RequiredCapabilities && !n.t.AnyNodeVersion {
+		c.End(errs.ErrClosed)
+		return nil, outdatedError(c.Node)
+	}
 	if n.ID == AnyName {
 		n = n.t.routes.learnNode(c.Node, "")
 		if n == nil {
@@ -212,6 +216,18 @@ func (n *Node) open(ctx context.Context, address string) (*Conn, error) {
 		}
 	}
 	return n.adoptConn(c)
+}
+
+// RequiredCapabilities are those that a node must announce. The previous release must have them all.
+const RequiredCapabilities = wire.CapOrderingKey | wire.CapDelay | wire.CapPriority | wire.CapLife | wire.CapSendMany |
+	wire.CapPatterns | wire.CapFanout | wire.CapEnsure | wire.CapReceipts
+
+// outdatedError returns the error for a node that lacks a capability. It is retryable, because a node of 0.7.0 also
+// lacks some while its cluster starts for the first time.
+func outdatedError(node string) error {
+	e := errs.FromCode(wire.CodeUnavailable, 0, "node "+node+" is too old for this client, or is still starting")
+	e.Hint = errs.ForOldNodes
+	return e
 }
 
 // adoptConn starts a new connection to the node and returns it. If the client has reached the node in another way
@@ -297,8 +313,6 @@ func dialError(node string, own *x509.Certificate, err error) *errs.Error {
 		e.Hint = "Check that the cluster's client CA issued it, and check the clocks of this host and the node"
 		if own != nil && len(own.URIs) == 1 && strings.HasPrefix(own.URIs[0].Path, "/monitor/") {
 			e.Hint = "A monitor can only read metrics from the operator listener. Connect as a service or an operator"
-		} else if own != nil && len(own.URIs) == 1 && strings.HasPrefix(own.URIs[0].Path, "/viewer/") {
-			e.Hint = "Nodes of version 0.3.0 refuse viewers. Otherwise check the certificate's CA, and the clocks"
 		}
 		return e
 	}

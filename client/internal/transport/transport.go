@@ -54,9 +54,10 @@ type Config struct {
 
 	Dial func(ctx context.Context, address string) (net.Conn, error) // nil for TCP
 
-	Lazy          bool          // Start does not wait for a node
-	GiveUpRefused time.Duration // calls fail once all nodes have refused connections for this long; 0: never
-	LookEvery     time.Duration // how often a connection checks that its node is alive
+	Lazy           bool          // Start does not wait for a node
+	GiveUpRefused  time.Duration // calls fail once all nodes have refused connections for this long; 0: never
+	AnyNodeVersion bool          // a node need not have all capabilities
+	LookEvery      time.Duration // how often a connection checks that its node is alive
 
 	// BeforeJoining must succeed before a renewal gives the client its first organisation.
 	BeforeJoining func(context.Context) error

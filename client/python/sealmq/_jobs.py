@@ -44,7 +44,7 @@ _MIN_OVERRUN = 1.0
 """The least time that a handler has to end after its time limit, as in the sidecar."""
 HEARTBEAT_EVERY = 10.0
 MAX_MISSED_HEARTBEATS = 6
-"""A stream that has had a heartbeat counts as broken once it misses so many. Older sidecars send none."""
+"""A stream that has had a heartbeat counts as broken once it misses so many."""
 BEAT_EVERY = 3.0
 """How often a worker without results says that its process runs. After ten silent seconds, it gets no more jobs."""
 ENDS_WORKER = (KeyboardInterrupt, SystemExit, MisuseError)
@@ -154,12 +154,12 @@ class Pulse:
 
     def __init__(self) -> None:
         self.due = math.inf
-        self.has_beaten = False
-        self._is_supported = True
+        self.refusal: SealMQError | None = None
+        """The error of a sidecar that takes no heartbeats. It ends the worker."""
         self._first_refusal = math.inf
 
     def note_request(self) -> None:
-        self.due = read_clock() + BEAT_EVERY if self._is_supported else math.inf
+        self.due = read_clock() + BEAT_EVERY
 
     def outlasts(self, error: SealMQError) -> bool:
         """Report whether the stream may stay open after a request for its worker has failed."""
@@ -170,12 +170,10 @@ class Pulse:
         return read_clock() - self._first_refusal < BEAT_EVERY
 
     def outlasts_heartbeat(self, error: SealMQError) -> bool:
-        """Like `outlasts`, for a heartbeat. It can wait for the next one, and a sidecar of 0.5.0 takes none."""
-        if error.code == "lease_lost":
-            return self.outlasts(error)
-        if not error.retryable and not self.has_beaten:
-            self._is_supported, self.due = False, math.inf
-        return error.retryable or not self.has_beaten
+        """Like `outlasts`, for a heartbeat. It can wait for the next one."""
+        if error.code == "unsupported":
+            self.refusal = error
+        return error.retryable or self.outlasts(error)
 
 
 class LineSplitter:

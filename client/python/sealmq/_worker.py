@@ -210,8 +210,8 @@ class Worker:
             self._report_results(stream)
         finally:
             stream.cut()
-        if stream.error:
-            raise stream.error
+        if error := stream.pulse.refusal or stream.error:
+            raise error
 
     def _report_results(self, stream: _Stream) -> None:
         has_asked_to_stop = False
@@ -239,7 +239,6 @@ class Worker:
         stream.pulse.note_request()
         try:
             self._transport.perform(_jobs.send_heartbeat(stream.worker_id))
-            stream.pulse.has_beaten = True
         except SealMQError as error:
             if not stream.pulse.outlasts_heartbeat(error):
                 stream.cut()

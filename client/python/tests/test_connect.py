@@ -189,7 +189,7 @@ stop = threading.Event()
 def handle(m):
     stop.set()
     time.sleep(17)
-    print(sealmq.__version__, m.attempt, m.cancelled, flush=True)
+    print(m.attempt, m.cancelled, flush=True)
 
 async def work():
     stopping = asyncio.Event()
@@ -209,29 +209,24 @@ else:
 """
 
 
-def test_long_jobs_survive_a_proxy_that_closes_silent_connections(owner, billing_file, box, tmp_path):
-    """This package and that of 0.5.0, with both clients. They run side by side, because heartbeats take real time."""
-    archive = subprocess.check_output(["git", "archive", "cd9466f3:client/python", "sealmq"], cwd=REPOSITORY)
-    subprocess.run(["tar", "x"], input=archive, cwd=tmp_path, check=True)
+def test_long_jobs_survive_a_proxy_that_closes_silent_connections(owner, billing_file, box):
+    """Both clients run side by side, because heartbeats take real time."""
     sidecar, url = start_sidecar(billing_file, "127.0.0.1:0")
     workers = []
     try:
         with serving(lambda front: relay_until_silent(front, url, 15)) as proxy:
-            for path, version in ((str(tmp_path), "0.5.0.dev0"), ("", sealmq.__version__)):
-                for client in ("blocking", "asyncio"):
-                    mailbox = owner.ensure_mailbox(f"{box}.{len(workers)}").name
-                    owner.send(mailbox, b"")
-                    variables = {"SEALMQ_SIDECAR_URL": proxy, "SEALMQ_SIDECAR_TOKEN": TOKEN, "PYTHONPATH": path}
-                    variables |= {"BOX": mailbox, "CLIENT": client}
-                    workers.append(
-                        (Program([sys.executable, "-c", LONG_JOBS], env=variables, cwd="/"), version, mailbox)
-                    )
-            for program, version, mailbox in workers:
-                assert program.read() == f"{version} 1 False"
+            for client in ("blocking", "asyncio"):
+                mailbox = owner.ensure_mailbox(f"{box}.{client}").name
+                owner.send(mailbox, b"")
+                variables = {"SEALMQ_SIDECAR_URL": proxy, "SEALMQ_SIDECAR_TOKEN": TOKEN}
+                variables |= {"BOX": mailbox, "CLIENT": client}
+                workers.append((Program([sys.executable, "-c", LONG_JOBS], env=variables, cwd="/"), mailbox))
+            for program, mailbox in workers:
+                assert program.read() == "1 False"
                 assert program.wait(PATIENCE) == 0
                 assert is_empty(owner, mailbox)
     finally:
-        for process in (sidecar, *(program for program, _, _ in workers)):
+        for process in (sidecar, *(program for program, _ in workers)):
             process.kill()
             process.wait()
 
@@ -253,8 +248,7 @@ def test_a_worker_leaves_a_stream_whose_heartbeats_have_stopped(connect, monkeyp
 
     with serving(serve) as url, connect(url=url, token=TOKEN) as mq, pytest.raises(sealmq.SealMQError, match="the end"):
         mq.work("box", print)
-    # An older sidecar would refuse the parameter.
-    assert [b"time_limit" in request for request in requests] == [False, False]
+    assert len(requests) == 2
 
 
 @pytest.mark.parametrize("wrap", [bytes, io.BytesIO])

@@ -94,12 +94,18 @@ def test_an_idle_worker_sends_heartbeats_and_leaves_a_sidecar_that_disowns_it(bi
         eventually(lambda: "waits for its sidecar" in caplog.text)
 
 
-def test_a_worker_does_without_heartbeats_at_an_older_sidecar(billing, box, heartbeats):
+def test_a_worker_refuses_a_sidecar_that_takes_no_heartbeats(billing, billing_file, box, heartbeats):
+    async def work():
+        async with sealmq.aio.connect(billing_file) as mq:
+            await mq.work(box, handle)
+
+    async def handle(m):
+        pass
+
     heartbeats.route = "/v1/unknown"
-    with working(billing, box, lambda m: time.sleep(0.3)):
-        billing.send_batch(box, [b""] * 2)
-        eventually(lambda: is_empty(billing, box))
-    assert heartbeats.count == 1
+    for start in (lambda: billing.work(box, print), lambda: asyncio.run(work())):
+        with pytest.raises(sealmq.SealMQError, match="Upgrade the sidecar"):
+            start()
 
 
 def test_a_broken_fork_kills_no_good_job(programs, owner, box):

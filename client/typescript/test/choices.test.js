@@ -154,17 +154,6 @@ test('a new mailbox stays open for a year, unless its owner has declined that', 
   }
 })
 
-test('an older cluster goes without the default year, and a new one gets it in a second step', async (t) => {
-  t.mock.method(Connection.prototype, 'request', async function (type, fields, ...rest) {
-    const item = type === 'mailbox_ensure' && fields.items[0]
-    if (item.name === 'level.1') throw new SealMQError('unsupported', 'the cluster is still initializing')
-    if (item.options?.length) item.settings.push({ setting: 200, value: 1n }) // The node refuses it as unsupported.
-    return request.call(this, type, fields, ...rest)
-  })
-  for (const name of ['level.4', 'level.1']) assert.deepEqual(await bob.ensureMailbox(name), { created: true })
-  assert.deepEqual([await keysLastOf('level.4'), await keysLastOf('level.1')], ['30d', '1y'])
-})
-
 test('every visit of the owner renews the year', async (t) => {
   const visits = {
     send: (c, name) => c.send(name, 'x'),

@@ -128,10 +128,3 @@ test('types and codes are those of docs/reference/protocol.md', () => {
   assert.deepEqual(codes, rows(/^\| (\d+) \| `(\w+)` \| (definite|unknown) \| (yes|no) \|/gm))
   assert.throws(() => assert.fail(fromCode(999)), { code: 'code_999', outcome: 'unknown', retryable: false })
 })
-
-test('a value of keys-last that an older node does not know is unsupported', () => {
-  const badRequest = wire.CODES.findIndex(([name]) => name === 'bad_request')
-  const error = fromCode(badRequest, 0, 'keys-last must be from 1 to 1')
-  assert.equal(error.code, 'unsupported')
-  assert.match(error.hint, /sealmq upgrade finish/)
-})

@@ -43,6 +43,7 @@ type App struct {
 	As          string        // --as
 	Format      string        // -o
 	Timeout     time.Duration // --timeout
+	anyNodes    bool          // see AcceptAnyNodeVersion
 	waits       bool          // --timeout was given: wait that long even if all nodes refuse connections
 	Yes         bool          // --yes
 
@@ -245,11 +246,14 @@ func (a *App) ClientOptions() (o client.Options, err error) {
 		return o, err
 	}
 	o = client.FromContext(path).As(a.As)
-	o.Address = a.ClusterAddress
+	o.Address, o.AnyNodeVersion = a.ClusterAddress, a.anyNodes
 	o.Name = "sealmq/" + api.BuildVersion().Version + " (" + a.command + ")"
 	o.Passphrase, o.FormerKeyFiles = AskPassphrase(), a.FormerKeys
 	return o, nil
 }
+
+// AcceptAnyNodeVersion lets a command that inspects or upgrades a cluster connect to nodes that are too old for mail.
+func (a *App) AcceptAnyNodeVersion() { a.anyNodes = true }
 
 // ClientOptionsWithEvents is [App.ClientOptions] for a client that reports to the terminal, as that of [App.Connect]
 // does.

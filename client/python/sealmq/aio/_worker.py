@@ -239,7 +239,7 @@ class Worker:
                 message._cancelled = True
                 if message in self._handling and message._deadline < math.inf and not self.has_ended.is_set():
                     self._start_task(self._limit_orphan(message, self._handling[message]))
-        raise _jobs.make_lost_error()
+        raise stream.pulse.refusal or _jobs.make_lost_error()
 
     async def _limit_orphan(self, message: Message, handling: asyncio.Task[None]) -> None:
         """Enforce the time limit of a job whose stream has ended. No sidecar watches such a job."""
@@ -296,7 +296,6 @@ class Worker:
         stream.pulse.note_request()
         try:
             await self._transport.perform(_jobs.send_heartbeat(stream.worker_id))
-            stream.pulse.has_beaten = True
         except SealMQError as error:
             if not stream.pulse.outlasts_heartbeat(error):
                 stream.answer.close()

@@ -165,7 +165,6 @@ export async function ensureMailbox(keeper: Keeper, options: CreateOptions): Pro
     if (!box.owns(known)) throw usual('exists', 'another identity created the keys of the mailbox')
     if (options.signed && !((known.record?.policy ?? 0) & POLICY.signed))
       throw usual('exists', 'the mailbox does not require signatures')
-    await creation.chooseDefaultYear(keeper, known)
     // That keys are extended or receipts are signed is only the nodes' word, until the owner's signature shows it.
     const unproven = (s: Setting) => (extendsKeys(s) && !known.extends) || (signsReceipts(s) && !known.consent)
     const late = wanted.filter((s) => (changed.includes(s) ? !early.includes(s) : unproven(s)))

@@ -1,7 +1,7 @@
 // What the calls about a mailbox and its stored messages have in common.
 import type { MailboxRef } from '../wire/index.js'
 import { CALL_OPTIONS, type CallOptions, retry } from './conn/retry.js'
-import { asError, lacking, notYet, only, type SealMQError, usual } from './error.js'
+import { asError, lacking, only, type SealMQError, usual } from './error.js'
 import type { Mailbox } from './mailbox.js'
 
 /** A sequence number. A string of digits is accepted because that is its form in JSON. */
@@ -29,11 +29,9 @@ export async function call<T>(
   }
 }
 
-/** Says what to do about a missing permission, or about a request that the nodes do not know yet. */
-export function explain(box: Mailbox, e: SealMQError, action: string): SealMQError {
-  if (e.code !== 'unsupported' || e.hint) return lacking(e, box.core.nodes.hello.principal, action, box.name)
-  return notYet(e)
-}
+/** Says what to do about a missing permission. */
+export const explain = (box: Mailbox, e: SealMQError, action: string): SealMQError =>
+  lacking(e, box.core.nodes.hello.principal, action, box.name)
 
 /** Finds the id of a mailbox. It pins nobody, so nothing may be sealed on this basis. */
 export async function locate(box: Mailbox): Promise<MailboxRef> {

@@ -438,7 +438,7 @@ export class Client extends EventEmitter<Events> {
 
   /**
    * Gives the waiting messages of a mailbox its present TTL, up to the expiry time that their senders have sealed. Call
-   * it after raising `ttl`. It is safe to repeat, and requires feature level 6, and ownership or `manage`.
+   * it after raising `ttl`. It is safe to repeat, and requires ownership or `manage`.
    */
   async prolongMessages(name: string, options: ProlongOptions = {}): Promise<ProlongResult> {
     return prolong(this.#ends(name).inbox.box, options)
@@ -495,7 +495,7 @@ export class Client extends EventEmitter<Events> {
 
   /**
    * Makes messages ready that wait for a backoff or were postponed, and returns how many. They keep their counters, and
-   * a sender's own delay stays. It requires feature level 7, and ownership or `manage`.
+   * a sender's own delay stays. It requires ownership or `manage`.
    */
   async retryNow(mailbox: string, seqs: readonly Seq[], options: CallOptions = {}): Promise<number> {
     return parked.retryNow(this.#ends(mailbox).inbox.box, seqs, options)

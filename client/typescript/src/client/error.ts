@@ -60,16 +60,10 @@ export class Aborted extends Error {
 
 export const HINTS: Partial<Record<Code, string>> = USUAL_HINTS
 
-/** How a node of version 0.3.0 refuses keys-last=1y. */
-const KEYS_YEAR_UNKNOWN = 'keys-last must be from 1 to 1'
-
 /** The error for a node's code. One that is not known may have had an effect, and is not retried. */
 export function fromCode(number: number, retryAfter = 0, detail = '', hint?: string): SealMQError {
   const [code, outcome, retryable] =
     number < CODES.length ? CODES[number] : ([`code_${number}`, 'unknown', false] as const)
-  if (code === 'bad_request' && detail === KEYS_YEAR_UNKNOWN) {
-    return notYet(new SealMQError('unsupported', 'keys-last=1y requires feature level 5'))
-  }
   if (code === 'rate_limited') hint ??= `Retry in ${retryAfter}ms. To see the rate limits, run: sealmq grant ls`
   return new SealMQError(code, detail, { outcome, retryable, retryAfter, hint: hint ?? HINTS[code] })
 }
@@ -117,13 +111,6 @@ export const asError = (e: unknown, code: Code = 'internal', detail = ''): SealM
 
 export const amended = (e: SealMQError, parts: Parts) =>
   new SealMQError(e.code, e.detail, { ...e, cause: e.cause, ...parts })
-
-/** Says what to do about a request that the nodes do not know yet. */
-export const notYet = (e: SealMQError): SealMQError =>
-  e.code === 'unsupported'
-    ? amended(e, { hint: 'Upgrade all nodes. When no rollback is needed, have an operator run: sealmq upgrade ' +
-      'finish --yes' })
-    : e
 
 /** Says which mailbox an error is about, if that is not the one that the program has named. */
 export const about = (mailbox: string, e: SealMQError) =>

@@ -5,7 +5,7 @@ import { hex, Reader, unhex } from '../internal/bytes.js'
 import { DAY, MINUTE, SECOND } from '../internal/time.js'
 import { type Fields, KEYS, LEASE_MAX, type MailboxRef, OPTION, option, slotOf } from '../wire/index.js'
 import type { Core } from './core.js'
-import { asError, isCode, OUTDATED_CREDENTIALS, SealMQError } from './error.js'
+import { asError, isCode, OUTDATED_CREDENTIALS, SealMQError, usual } from './error.js'
 import { PATIENCE } from './files/lock.js'
 import { Clocks } from './keys/clocks.js'
 import { learnExtension } from './keys/extension.js'
@@ -197,6 +197,8 @@ export class Mailbox {
 
   #read(reply: Fields<'resolve_reply'>, incarnation: bigint): Known {
     const get = (name: keyof typeof OPTION.resolve_reply) => option(reply.options, OPTION.resolve_reply[name])
+    // A cluster without these rules has all capabilities, but would silently lose the marks of gaps.
+    if (!get('sqs_rules')) throw usual('unsupported', "the cluster's feature level is too low for this client")
     this.core.nodes.noteTime(reply.time_millis)
     const clocks = Clocks.read(reply.time_millis, get('held'))
     const record = reply.record_version ? this.#verify(reply, clocks) : undefined

@@ -86,11 +86,23 @@ export const OPTION = {
     strict: 18,
     extension: 19,
     held: 24,
+    sqs_rules: 28,
   },
 } as const
 
 export const CLIENT_KNOWS = { paused: 1n, predecessor: 2n, longTtl: 4n, shared: 512n } as const
-export const NODE_KNOWS = { life: 16n, patterns: 256n, fanout: 512n, ensure: 1024n, receipts: 2048n } as const
+/** The capabilities that the client requires of every node. */
+export const NODE_KNOWS = {
+  orderingKey: 1n,
+  delay: 2n,
+  priority: 4n,
+  life: 16n,
+  sendMany: 32n,
+  patterns: 256n,
+  fanout: 512n,
+  ensure: 1024n,
+  receipts: 2048n,
+} as const
 
 export { OPENS } from '../internal/schema.js'
 

@@ -60,6 +60,7 @@ func NewDoctorCommand(a *cli.App) *cobra.Command {
 			if e.config == "" && (cmd.Flags().Changed("unit") || cmd.Flags().Changed("root") && e.webConfig == "") {
 				return fail.ErrNoConfig
 			}
+			a.AcceptAnyNodeVersion()
 			return e.run(cmd.Context())
 		},
 	}

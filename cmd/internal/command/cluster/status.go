@@ -52,6 +52,7 @@ func NewStatusCommand(a *cli.App) *cobra.Command {
 			if err := past.parse(cmd); err != nil {
 				return err
 			}
+			a.AcceptAnyNodeVersion()
 			return a.With(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				err := showStatus(ctx, a, c, &past)
 				if past.Mailbox != "" && errors.Is(err, client.CodePermissionDenied) {

@@ -41,6 +41,7 @@ level that any node or this program supports.`
 func newUpgradeStatus(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use: "status", Short: "Show the progress of an upgrade", Long: upgradeStatusHelp, Args: cobra.NoArgs,
+		PreRun: func(*cobra.Command, []string) { a.AcceptAnyNodeVersion() },
 		RunE: a.Run(func(ctx context.Context, c *client.Client, _ []string) error {
 			s, err := admin.New(c).Status(ctx)
 			if err != nil {
@@ -63,6 +64,7 @@ func newUpgradeFinish(a *cli.App) *cobra.Command {
 				return fail.Usage("after this step, no node can be rolled back to an older version: add --yes to " +
 					"confirm")
 			}
+			a.AcceptAnyNodeVersion()
 			return a.With(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				if err := admin.New(c).FinishUpgrade(ctx); err != nil {
 					return fail.HintOn(client.CodePreconditionFailed, err,
@@ -136,7 +138,8 @@ recorded in the audit log.`
 func NewClockCommand(a *cli.App) *cobra.Command {
 	return cli.Group("clock", "Confirm the cluster's time after an outage or a wrong clock", "", &cobra.Command{
 		Use: "confirm", Short: "Confirm that the nodes' clocks are correct", Long: clockConfirmHelp,
-		Args: cobra.NoArgs,
+		Args:   cobra.NoArgs,
+		PreRun: func(*cobra.Command, []string) { a.AcceptAnyNodeVersion() },
 		RunE: a.Run(func(ctx context.Context, c *client.Client, _ []string) error {
 			s, err := admin.New(c).Status(ctx)
 			if refused := admin.New(c).ConfirmClock(ctx); refused != nil || err != nil {

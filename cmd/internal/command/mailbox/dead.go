@@ -180,8 +180,7 @@ type deadMove struct {
 	rate                int
 	rateGiven           bool
 
-	expired, shortened int // see client.Requeued
-	uncounted          bool
+	expired int // see client.Requeued
 }
 
 func newDeadMove(a *cli.App, remove bool) *cobra.Command {
@@ -240,12 +239,7 @@ func (d *deadMove) moveAndReport(ctx context.Context, c *client.Client, mailbox 
 		doc.Messages, err = d.move(ctx, c, mailbox, seqs)
 		doc.Missing = len(seqs) - doc.Messages
 	}
-	if doc.Expired, doc.Shortened = d.expired, d.shortened; d.uncounted {
-		d.Out.Say("warning: a node of version 0.2.0 handled the request. It deletes the requeued messages when "+
-			"dead-keep ends, and does not count expired messages. If receivers return some unprocessed, consume them "+
-			"with: sealmq recv %s --expired",
-			mailbox)
-	}
+	doc.Expired = d.expired
 	if err != nil && doc.Messages > 0 {
 		d.Out.Say("%s before that: %d", doc.Verb(), doc.Messages)
 		for _, note := range doc.Notes() {
@@ -267,7 +261,7 @@ func (d *deadMove) move(ctx context.Context, c *client.Client, mailbox string, s
 		return removed, fail.Needs(wire.ActionManage, mailbox, c, err)
 	}
 	r, err := c.Requeue(ctx, mailbox, seqs...)
-	d.expired, d.shortened, d.uncounted = d.expired+r.Expired, d.shortened+r.Shortened, d.uncounted || r.Uncounted
+	d.expired += r.Expired
 	return r.Messages, fail.Needs(wire.ActionManage, mailbox, c, err)
 }
 

@@ -3,8 +3,8 @@
 import { BODY_MAX } from '../../envelope/index.js'
 import { ADDRESSES_MAX, NODES_MAX, SKEW_IGNORED } from '../../internal/limits.js'
 import { DAY, HOUR, MINUTE } from '../../internal/time.js'
-import { BATCH_MAX, type Fields, OPTION, option, restoredAt } from '../../wire/index.js'
-import { amended, asError, isCode, SealMQError, unreachable, withOutcome } from '../error.js'
+import { BATCH_MAX, type Fields, NODE_KNOWS, OPTION, option, restoredAt } from '../../wire/index.js'
+import { amended, asError, HINTS, isCode, SealMQError, unreachable, withOutcome } from '../error.js'
 import type { Emit } from '../events.js'
 import { ANY_NODE, type Context, readContext } from '../files/context.js'
 import { isReadOnly } from '../files/disk.js'
@@ -33,8 +33,15 @@ interface Node {
 }
 
 /** What a node says about itself and the client. */
-type Hello = Pick<Fields<'hello_reply'>, 'principal' | 'incarnation' | 'capabilities' | 'options'> & {
+type Hello = Pick<Fields<'hello_reply'>, 'principal' | 'incarnation' | 'options'> & {
   limits: Pick<Fields<'hello_reply'>['limits'], 'body_bytes' | 'batch_items' | 'wait_millis'>
+}
+
+/** The error is retryable, because a node of 0.7.0 also lacks capabilities during its cluster's first start. */
+function checkCapabilities({ hello, node }: Connection): void {
+  if (Object.values(NODE_KNOWS).every((bit) => hello.capabilities & bit)) return
+  const detail = `node ${node} is too old for this client, or is still starting`
+  throw new SealMQError('unavailable', detail, { retryable: true, hint: HINTS.unsupported })
 }
 
 export class Nodes {
@@ -62,7 +69,7 @@ export class Nodes {
     readonly emit: Emit,
   ) {
     const limits = { body_bytes: BODY_MAX, batch_items: BATCH_MAX, wait_millis: 0 }
-    this.hello = { principal: how.credentials.principal, incarnation: 0n, capabilities: 0n, options: [], limits }
+    this.hello = { principal: how.credentials.principal, incarnation: 0n, options: [], limits }
     this.#configure(context.nodes)
     for (const [name, address] of saved.nodes) this.add(name, address)
     const timer = setInterval(() => Date.now() - this.#lookedForRenewal >= DAY && this.renew(), HOUR).unref()
@@ -201,6 +208,7 @@ export class Nodes {
         const hint = "If this lasts, correct the node's address in the context, or its DNS record"
         throw amended(unreachable(detail), { hint })
       }
+      checkCapabilities(c)
       this.#adopt(c.hello)
     } catch (e) {
       c.end(asError(e))

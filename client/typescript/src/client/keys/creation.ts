@@ -10,17 +10,16 @@ import {
   VALIDITY_MAX,
 } from '../../envelope/index.js'
 import { Writer } from '../../internal/bytes.js'
-import { type Fields, KEYS, NODE_KNOWS, OPTION, type Option, option, SETTING_KEYS } from '../../wire/index.js'
-import { fromCode, isCode, type SealMQError } from '../error.js'
-import type { Known, Mailbox } from '../mailbox.js'
+import { type Fields, KEYS, OPTION, type Option, option, SETTING_KEYS } from '../../wire/index.js'
+import { fromCode, type SealMQError } from '../error.js'
+import type { Mailbox } from '../mailbox.js'
 import { byNumber, needsSignature, type Setting, signsReceipts } from '../settings.js'
 import { placeIn, uploadable, withSettings } from './choices.js'
 import { Clocks } from './clocks.js'
 import { noKeyStore } from './copies.js'
 import { noteLife } from './destruction.js'
-import { EXTEND_FOR_A_YEAR, extendsKeys, extensionFor, KEYS_YEAR, wantsYearByDefault } from './extension.js'
+import { EXTEND_FOR_A_YEAR, extendsKeys, extensionFor, wantsYearByDefault } from './extension.js'
 import { inheritsShortKeys, nameNoteOf, readNameNote, warnInherited, writeNameNote } from './inheritance.js'
-import type { Keeper } from './keeper.js'
 import { emptyKeyring, formatKeyring } from './keyring.js'
 import { NO_CHOICES, NOTED_POLICIES } from './note.js'
 import { planKeys } from './plan.js'
@@ -34,9 +33,6 @@ export class Creation {
   /** Every attempt sends the same keys, because one whose reply was lost may have published them. */
   #item?: Item
   #choices = NO_CHOICES
-  /** Whether the mailbox is to get keys-last=1y by default. */
-  #defaultYear?: boolean
-  #isBare = false
 
   constructor(
     readonly box: Mailbox,
@@ -44,43 +40,16 @@ export class Creation {
     readonly policy: number,
   ) {}
 
-  /** Returns the cluster's verdict, whose code may be `ok`. A cluster that cannot do more creates a bare mailbox. */
+  /** Returns the cluster's verdict, whose code may be `ok`. */
   async attempt(): Promise<SealMQError> {
-    const { box, id } = this
-    const { routes, nodes, identity } = box.core
-    if (nodes.hello.capabilities & NODE_KNOWS.ensure) {
-      this.#item ??= await this.#makeKeys()
-      const ensure = { owner_key: identity.publicKey, lineage: identity.lineage ?? NOTHING, items: [this.#item] }
-      try {
-        const [{ code, detail }] = (await routes.ask(box, 'mailbox_ensure', ensure)).items
-        const verdict = fromCode(code, 0, detail)
-        if (verdict.code === 'ok') await writeNameNote(box, nameNoteOf(this.#choices))
-        if (verdict.code !== 'unsupported') return verdict
-        if (this.#defaultYear) {
-          // The cluster may be below feature level 5.
-          this.#defaultYear = false
-          this.#item = undefined
-          return await this.attempt()
-        }
-      } catch (e) {
-        if (!isCode(e, 'unsupported')) throw e
-      }
-    }
-    this.#isBare = true
-    const { items } = await routes.ask(box, 'mailbox_create', { items: [{ name: box.name, id, options: [] }] })
-    return fromCode(items[0].code)
-  }
-
-  /** Gives the default to a mailbox that a new cluster has created bare, once it has keys. */
-  async chooseDefaultYear(keeper: Keeper, known: Known): Promise<void> {
-    if (!this.#isBare || !this.#defaultYear || !known.ref.id.equals(this.id) || known.keys !== KEYS.cluster) return
-    try {
-      await keeper.publishExtension(known, EXTEND_FOR_A_YEAR, KEYS_YEAR)
-    } catch (e) {
-      if (isCode(e, 'unsupported')) return
-      throw e
-    }
-    await keeper.noteSettings(this.id, [EXTEND_FOR_A_YEAR], true)
+    const { box } = this
+    const { routes, identity } = box.core
+    this.#item ??= await this.#makeKeys()
+    const ensure = { owner_key: identity.publicKey, lineage: identity.lineage ?? NOTHING, items: [this.#item] }
+    const [{ code, detail }] = (await routes.ask(box, 'mailbox_ensure', ensure)).items
+    const verdict = fromCode(code, 0, detail)
+    if (verdict.code === 'ok') await writeNameNote(box, nameNoteOf(this.#choices))
+    return verdict
   }
 
   async #askClocks(): Promise<Clocks> {
@@ -101,8 +70,7 @@ export class Creation {
     if (policy !== this.policy || (inherited.local && !asked)) warnInherited(this.box)
     const others = this.settings.filter((s) => s.setting !== SETTING_KEYS)
     const settings = [...others, { setting: SETTING_KEYS, value: BigInt(place) }]
-    this.#defaultYear ??= wantsYearByDefault(settings) && !(await inheritsShortKeys(this.box))
-    if (this.#defaultYear) settings.push(EXTEND_FOR_A_YEAR)
+    if (wantsYearByDefault(settings) && !(await inheritsShortKeys(this.box))) settings.push(EXTEND_FOR_A_YEAR)
     settings.sort(byNumber)
     const ttl = Number(settings.find(needsSignature)?.value ?? 0)
 

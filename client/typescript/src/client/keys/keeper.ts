@@ -13,7 +13,6 @@ import {
 import { hex, Reader } from '../../internal/bytes.js'
 import { HOUR, SECOND } from '../../internal/time.js'
 import { KEYS, OPTION, option, SETTING_KEYS, SETTING_KEYS_LAST, SETTING_LIFE } from '../../wire/index.js'
-import { retry } from '../conn/retry.js'
 import { asError, isCode, SealMQError, unreachable } from '../error.js'
 import type { Known, Mailbox } from '../mailbox.js'
 import { type Setting, SIGN_RECEIPTS } from '../settings.js'
@@ -41,8 +40,6 @@ import { firstVersion, leastVersion, notePublished, planKeys } from './plan.js'
 
 const KEEP_EVERY = HOUR
 const KEEP_AGAIN_AFTER = 10 * SECOND
-/** How long a new mailbox waits for a cluster that is as new, and cannot keep keys before it has seen all its nodes. */
-const NEW_CLUSTER_FOR = 10 * SECOND
 const NO_RECORD = Buffer.alloc(32)
 /** Stands for the hash of a record that a restore has lost. */
 const LOST_RECORD = Buffer.alloc(32).fill(1, 31)
@@ -261,11 +258,11 @@ export class Keeper {
     const { extension, keysLast, ttl } = await this.#lookAllowed(known)
     const length = extendsForAYear(keysLast) ? KEYS_YEAR : ttl
     if (!extension || length <= VALIDITY_MAX || isExtendedTo(record, length)) return known
-    return this.publishExtension(known, keysLast, length)
+    return this.#publishExtension(known, keysLast, length)
   }
 
   /** Extends the known key record, which must exist. */
-  async publishExtension(known: Known, keysLast: Setting, length: number): Promise<Known> {
+  async #publishExtension(known: Known, keysLast: Setting, length: number): Promise<Known> {
     const { routes, identity } = this.box.core
     await routes.ask(known, 'mailbox_set', {
       name: this.box.name,
@@ -326,16 +323,9 @@ export class Keeper {
   /** Tells the cluster where the private keys of a new mailbox are to be, unless somebody has said so. */
   async #choosePlace(known: Known, place: number): Promise<Known> {
     if (known.keys !== KEYS.unset) return known
-    const { life, routes } = this.box.core
     const set = { name: this.box.name, id: known.ref.id, settings: [{ setting: SETTING_KEYS, value: BigInt(place) }] }
-    try {
-      await retry(life, { timeout: NEW_CLUSTER_FOR }, 'changes', () => routes.ask(known, 'mailbox_set', set))
-      return { ...known, keys: place }
-    } catch (e) {
-      const hint = 'To store them in the cluster later, run: sealmq mailbox set NAME keys=cluster'
-      this.#warn('the private keys of a new mailbox are stored only on this host', e, hint)
-      return known
-    }
+    await this.box.core.routes.ask(known, 'mailbox_set', set)
+    return { ...known, keys: place }
   }
 
   async #rotate(known: Known, policy: number): Promise<Known> {

@@ -20,7 +20,6 @@ export async function inheritLabels(box: Mailbox, known: Known): Promise<void> {
     const put = { mailbox: ref, owner_key: record.owner.key, previous_hash: sha256(stored), labels }
     await routes.ask(known, 'labels_put', put)
   } catch (e) {
-    if (isCode(e, 'unsupported')) return
     throw isCode(e, 'precondition_failed') ? unreachable("other clients are changing the mailbox's labels or keys") : e
   }
   if (succession?.hasYielded(signer.key)) return

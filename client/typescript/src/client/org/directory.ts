@@ -6,7 +6,7 @@ import { HOUR, MINUTE, SECOND } from '../../internal/time.js'
 import type { Credentials } from '../conn/credentials.js'
 import { retry } from '../conn/retry.js'
 import { CONTROL, type Routes } from '../conn/routes.js'
-import { asError, notYet, SealMQError, shellWord } from '../error.js'
+import { asError, SealMQError, shellWord } from '../error.js'
 import { PATIENCE } from '../files/lock.js'
 import type { Admission } from '../pins/admission.js'
 import { sightingNote } from '../pins/format.js'
@@ -354,7 +354,7 @@ export class Directory {
     } catch (e) {
       // Otherwise every session would wait for a cluster that cannot answer.
       if (q.glance) this.#names.set(q.name, { ...this.#recall(q), at: now + GLANCE.again - FRESH_FOR })
-      return { ...select(this.#recall(q), q, () => true), failed: notYet(asError(e)) }
+      return { ...select(this.#recall(q), q, () => true), failed: asError(e) }
     }
   }
 }

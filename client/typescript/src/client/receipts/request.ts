@@ -1,7 +1,7 @@
 // Finds the receipt mailbox that a message names, and refuses a message for which no receipt can arrive.
 import { MINUTE } from '../../internal/time.js'
-import { type MailboxRef, NODE_KNOWS, OPENS } from '../../wire/index.js'
-import { asError, isCode, notYet, SealMQError } from '../error.js'
+import { type MailboxRef, OPENS } from '../../wire/index.js'
+import { asError, isCode, SealMQError } from '../error.js'
 import type { Known, Mailbox } from '../mailbox.js'
 import { formsOf } from '../settings.js'
 
@@ -10,8 +10,7 @@ export const ROUTE_FOR = MINUTE
 
 /**
  * Returns the reference of `home`, if receipts for the messages of `box` can arrive there. `resolve` returns what is
- * known about `box`. Both settings that allow a receipt need feature level 4, so this also keeps the request from an
- * older node, which would ignore it.
+ * known about `box`.
  */
 export async function receiptRoute(
   box: Mailbox,
@@ -23,8 +22,6 @@ export async function receiptRoute(
     if (own.opens & OPENS.receipts) return own.ref
     const known = await resolve(maxAge)
     if (known.consent) return own.ref
-    if (!(box.core.nodes.hello.capabilities & NODE_KNOWS.receipts))
-      throw notYet(new SealMQError('unsupported', 'the cluster does not support receipts'))
     const detail =
       "the recipient does not sign receipts, and the receipt mailbox does not accept the cluster's receipts"
     const hint =

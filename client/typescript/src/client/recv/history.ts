@@ -10,7 +10,7 @@ export interface History {
   stage: number
 }
 
-/** Nodes omit the empty history of a first delivery, and those of version 0.2.0 send none. */
+/** Nodes omit the empty history of a first delivery. */
 export function historyOf(item: DeliverItem): History | undefined {
   const history = option(item.options, OPTION.deliver_item.history)
   if (!history) return undefined

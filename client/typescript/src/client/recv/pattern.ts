@@ -1,7 +1,7 @@
 // The feed of all mailboxes that match a pattern. It has a stream for each mail group, and lends its one credit to the
 // groups that have messages. A node returns what it cannot use, so no group keeps a handler from another's messages.
 import { HOUR, MINUTE } from '../../internal/time.js'
-import { isPattern, NODE_KNOWS } from '../../wire/index.js'
+import { isPattern } from '../../wire/index.js'
 import type { Connection } from '../conn/connection.js'
 import { about, asError, badPattern, SealMQError, withOutcome } from '../error.js'
 import { renewKeys } from '../keys/renewal.js'
@@ -108,7 +108,6 @@ export class PatternFeed implements Feed {
     const listen = async (c: Connection, slot: number) => {
       this.#followAll()
       if (routes.groupOf(slot) !== group || this.sink.stopping.aborted) return
-      if (!(c.hello.capabilities & NODE_KNOWS.patterns)) throw tooOld(c.node, resumes)
       const stream = new GroupStream(this, c, group, resumes)
       resumes = true
       this.#streams.add(stream)
@@ -128,8 +127,3 @@ export class PatternFeed implements Feed {
   }
 }
 
-/** If another node of the group has served the pattern before, an upgrade is under way. */
-function tooOld(node: string, retryable: boolean): SealMQError {
-  const hint = 'Upgrade all nodes, or receive from a single mailbox by name'
-  return new SealMQError('unsupported', `node ${node} is too old to support wildcard patterns`, { hint, retryable })
-}

@@ -456,13 +456,7 @@ export class Outbox {
 }
 
 /** Says more about a refusal if an option of the message may be the reason. The reply of a node has no text. */
-function explained(e: SealMQError, { due, priority, orderKey }: Draft): SealMQError {
-  if (e.code === 'unsupported' && (due || priority || orderKey)) {
-    const feature = priority ? 'priorities' : orderKey ? 'ordering keys' : 'delayed messages'
-    const hint = 'Upgrade all nodes. When no rollback is needed, have an operator run: sealmq upgrade finish ' +
-      '--yes'
-    return new SealMQError(e.code, `the cluster does not support ${feature}`, { hint })
-  }
+function explained(e: SealMQError, { due, priority }: Draft): SealMQError {
   if (e.code !== 'bad_request' || !(due || priority)) return e
   const late = 'the message would expire before it is due'
   const shorter = "Choose a shorter delay, or ask the mailbox's owner to raise its TTL"

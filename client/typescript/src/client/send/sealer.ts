@@ -17,7 +17,6 @@ import {
   hashOrderKey,
   type Input,
   type MailboxRef,
-  NODE_KNOWS,
   OPENS,
   OPTION,
   type Option,
@@ -107,7 +106,7 @@ export class Sealer {
   /** Whether a message of a fan-out goes with the shared body, and not as a copy. */
   shares({ fanout, compressed }: Draft): boolean {
     const { box } = this
-    if (!fanout || !box.opens(OPENS.shared) || !(box.core.nodes.hello.capabilities & NODE_KNOWS.fanout)) return false
+    if (!fanout || !box.opens(OPENS.shared)) return false
     return box.opens(OPENS.compressed) || !compressed?.().compressedFrom
   }
 
@@ -172,10 +171,6 @@ export class Sealer {
 
   #limitLife(header: ClearHeader, ends: number, now: number): Option {
     if (ends <= now) throw new SealMQError('expired', "the message's TTL expired before it was sent")
-    if (!(this.box.core.nodes.hello.capabilities & NODE_KNOWS.life)) {
-      const hint = 'Upgrade all nodes, or send the message without the option ttl'
-      throw new SealMQError('unsupported', 'the nodes do not support a TTL for a single message', { hint })
-    }
     header.not_after_minutes = Math.min(header.not_after_minutes, Math.ceil(ends / MINUTE))
     return { tag: OPTION.send_item.life, value: new Writer(8).varint(BigInt(ends - now)).done() }
   }

@@ -2,7 +2,7 @@
 import { isPattern } from '../../wire/index.js'
 import { retry } from '../conn/retry.js'
 import type { Core } from '../core.js'
-import { asError, badPattern, isCode, notYet, SealMQError, shellWord, usual } from '../error.js'
+import { badPattern, isCode, SealMQError, shellWord, usual } from '../error.js'
 import { Lapsed, Unsigned } from '../org/directory.js'
 import { pinOf } from '../pins/combine.js'
 import { type Claim, unverified } from '../pins/names.js'
@@ -112,9 +112,7 @@ const ask = <T>({ life }: Core, { signal, deadline }: Draft, attempt: () => Prom
 /** Concurrent calls share listings, but each takes only one that began after it did, so that it misses no mailbox. */
 async function listSubscribers(core: Core, topic: string, message: Draft): Promise<Subscribers> {
   const list = () => core.listings.runFresh(topic, () => fetchSubscribers(core.routes, topic))
-  const subscribers = await ask(core, message, list).catch((e) => {
-    throw notYet(asError(e))
-  })
+  const subscribers = await ask(core, message, list)
   if (subscribers.size) return subscribers
   const hint = /[*>]/.test(topic)
     ? 'A service subscribes by creating a mailbox that matches the topic: sealmq mailbox create NAME. If there is ' +
