@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"cmp"
 	"strconv"
 	"time"
 
@@ -11,7 +12,7 @@ import (
 // Setting identifies a mailbox setting. The number and name of a setting never change.
 type Setting uint8
 
-// String returns the setting's name.
+// String returns the setting's name in JSON and audit events.
 func (s Setting) String() string {
 	if declared, ok := schema.ByNumber(uint8(s)); ok {
 		return declared.OutputName()
@@ -40,8 +41,11 @@ type SettingValue struct {
 	Value   uint64
 }
 
-// String returns the setting in command-line syntax, such as "life=14d".
-func (v SettingValue) String() string { return v.Setting.String() + "=" + v.Text() }
+// String returns the setting in command-line syntax, such as "ttl=14d".
+func (v SettingValue) String() string {
+	declared, _ := schema.ByNumber(uint8(v.Setting))
+	return cmp.Or(declared.Name, v.Setting.String()) + "=" + v.Text()
+}
 
 // Text returns the value in command-line syntax, such as "14d" or "drop-oldest".
 func (v SettingValue) Text() string {

@@ -353,9 +353,9 @@ func checkSetting(v wire.SettingValue) error {
 	}
 	s, _ := schema.ByNumber(uint8(v.Setting))
 	if s.Kind == schema.Duration || s.Kind == schema.Rate {
-		return refusal(wire.CodeBadRequest, "%s must be from %s to %s", s.Label(), s.Format(least), s.Format(most))
+		return refusal(wire.CodeBadRequest, "%s must be from %s to %s", s.Name, s.Format(least), s.Format(most))
 	}
-	return refusal(wire.CodeBadRequest, "%s must be from %d to %d", s.Label(), least, most)
+	return refusal(wire.CodeBadRequest, "%s must be from %d to %d", s.Name, least, most)
 }
 
 // handleMailboxExplain returns the condition of a mailbox: its counts, its troubles and its last receiver.

@@ -55,9 +55,9 @@ func TestMailboxSet(t *testing.T) {
 		t.Errorf("messages live for %d ms", info.TTLMillis)
 	}
 	for want, m := range map[string]*wire.MailboxSet{
-		"bad_request: ttl (life) must be from 1m to 400d": set(short),
-		"bad_request: pause must be from 1 to 3":          set(odd),
-		"bad_request: the request contains no settings":   set(),
+		"bad_request: ttl must be from 1m to 400d":      set(short),
+		"bad_request: pause must be from 1 to 3":        set(odd),
+		"bad_request: the request contains no settings": set(),
 		"bad_request: the owner's signature is required for a TTL above 14d, and is not allowed otherwise": {
 			Name: "a.box", ID: id, Settings: []wire.SettingValue{long}},
 		"unsupported: this node does not support setting 99": set(wire.SettingValue{Setting: 99, Value: 1}),

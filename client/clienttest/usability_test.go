@@ -51,7 +51,7 @@ func TestHintsLeadSomewhere(t *testing.T) {
 		_, err := b.owner.SetMailbox(ctx, "jobs", client.TTLSetting(time.Second))
 		shown, _ := b.owner.ShowMailbox(ctx, "jobs")
 		if text := fmt.Sprint(err, shown.Settings); !strings.Contains(text, "1m to 400d") ||
-			!strings.Contains(text, "[life=14d lease=30s failures=20 max-messages=none") {
+			!strings.Contains(text, "[ttl=14d lease=30s failures=20 max-messages=none") {
 			t.Error(text)
 		}
 	})

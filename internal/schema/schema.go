@@ -17,7 +17,7 @@ type Setting struct {
 	Number  uint8  // identifies it in the protocol and in stored rows
 	Const   string // the name of the generated Go constant
 	Name    string // what users type
-	OldName string // an earlier name, which output keeps and input also accepts
+	OldName string // the name in JSON and audit events, if it differs; input accepts it too
 	Level   uint8  // the feature level that a cluster needs for it
 
 	Kind     Kind
@@ -81,7 +81,7 @@ func InGroup(group string) []Setting {
 	return slices.DeleteFunc(slices.Clone(Settings), func(s Setting) bool { return s.Group != group })
 }
 
-// OutputName returns the name that JSON and other output use.
+// OutputName returns the name that JSON and audit events use.
 func (s Setting) OutputName() string { return cmp.Or(s.OldName, s.Name) }
 
 // Bounds returns the lowest and the highest valid value, apart from 0.

@@ -38,8 +38,11 @@ func TestReleasedLevelsAreFrozen(t *testing.T) {
 			}
 			s.Values = slices.DeleteFunc(slices.Clone(s.Values), func(v Value) bool { return v.Level > level })
 			lowest, highest := s.Bounds()
+			if s.OldName != "" {
+				s.Name += " (" + s.OldName + ")"
+			}
 			fmt.Fprintf(&got, "%d %s: %s %d..%d default=%d owner=%t %v\n",
-				s.Number, s.Label(), kindNames[s.Kind], lowest, highest, s.Default, s.OwnerOnly, s.Words())
+				s.Number, s.Name, kindNames[s.Kind], lowest, highest, s.Default, s.OwnerOnly, s.Words())
 		}
 		path := fmt.Sprintf("testdata/level%d.txt", level)
 		if want, err := os.ReadFile(path); err != nil || got.String() != string(want) {

@@ -10,14 +10,6 @@ import (
 	"time"
 )
 
-// Label returns the name for error messages, such as "ttl (life)". Users may know a setting by either name.
-func (s Setting) Label() string {
-	if s.OldName == "" {
-		return s.Name
-	}
-	return s.Name + " (" + s.OldName + ")"
-}
-
 // Words returns the named values that users can choose.
 func (s Setting) Words() (words []string) {
 	for _, v := range s.Values {

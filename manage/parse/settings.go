@@ -2,7 +2,6 @@ package parse
 
 import (
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -25,7 +24,7 @@ func Settings(texts []string) (all []client.Setting, err error) {
 			return nil, unknownSetting(name)
 		}
 		if seen[s.Number] {
-			return nil, fail.Usage("%s is given twice", s.Label())
+			return nil, fail.Usage("%s is given twice", s.Name)
 		}
 		seen[s.Number] = true
 		n, err := settingValue(s, value)
@@ -39,14 +38,13 @@ func Settings(texts []string) (all []client.Setting, err error) {
 
 // unknownSetting returns the usage error for an unknown mailbox setting. It suggests a similar name, or else lists all.
 func unknownSetting(name string) error {
-	var names, outputNames []string
+	var names []string
 	for _, s := range schema.Settings {
 		names = append(names, s.Name)
-		outputNames = append(outputNames, s.OutputName())
 	}
-	for _, known := range slices.Concat(names, outputNames) {
-		if fail.Distance(known, name) <= fail.Typos {
-			return fail.Usage("there is no setting %q; did you mean %s?", name, known)
+	for _, s := range schema.Settings {
+		if min(fail.Distance(s.Name, name), fail.Distance(s.OutputName(), name)) <= fail.Typos {
+			return fail.Usage("there is no setting %q; did you mean %s?", name, s.Name)
 		}
 	}
 	return fail.Usage("there is no setting %q: the settings are %s", name, strings.Join(names, ", "))

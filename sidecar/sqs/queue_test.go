@@ -116,7 +116,7 @@ func (w queueWorld) testDefaults(t *testing.T) {
 	if !maps.Equal(got, want) || time.Since(time.Unix(created, 0)).Abs() > time.Hour {
 		t.Errorf("got %v", got)
 	}
-	w.hasSettings(t, "plain.caps-1", "life=4d", "lease=30s", "failures=1000000", "backoff-most=100ms", "on-dead=hold")
+	w.hasSettings(t, "plain.caps-1", "ttl=4d", "lease=30s", "failures=1000000", "backoff-max=100ms", "on-dead=hold")
 	if got := w.shop.attributes(url); got != nil {
 		t.Errorf("without names: %v", got)
 	}
@@ -149,7 +149,7 @@ func (w queueWorld) testAttributes(t *testing.T) {
 
 	w.shop.set(url, "DelaySeconds", "0", "VisibilityTimeout", "1", "MessageRetentionPeriod", "60", "Policy", "")
 	w.twin.has(url, "DelaySeconds", "0", "VisibilityTimeout", "1", "MaximumMessageSize", "1024", "Policy", "")
-	w.hasSettings(t, "changed.fifo", "lease=1s", "life=1m")
+	w.hasSettings(t, "changed.fifo", "lease=1s", "ttl=1m")
 
 	// A label that the owner has edited to nonsense stops the queue until it is corrected.
 	_, err := w.goShop.UpdateLabels(t.Context(), "changed.fifo", func(labels map[string]string) error {
@@ -364,7 +364,7 @@ func (w queueWorld) testOrdinaryMailbox(t *testing.T) {
 	}
 	w.shop.fails("QueueNameExists", "CreateQueue",
 		obj{"QueueName": "ordinary", "Attributes": pairs("DelaySeconds", "1")})
-	w.hasSettings(t, "ordinary", "failures=20", "life=14d")
+	w.hasSettings(t, "ordinary", "failures=20", "ttl=14d")
 
 	w.shop.set("ordinary", "VisibilityTimeout", "0")
 	_, err := w.goShop.SetMailbox(t.Context(), "ordinary", client.LeaseSetting(time.Second),

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/sealmq/sealmq/internal/audit"
+	"github.com/sealmq/sealmq/internal/schema"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -32,7 +33,8 @@ func wordsFrom(table map[string]string) func(code any) string {
 	}
 }
 
-// PlainDetail spells the settings in an event as commands do. The log itself has numbers for three of them.
+// PlainDetail spells the settings in an event as commands do. The log has the names of JSON, and numbers for three
+// of the values.
 func (e event) PlainDetail() string {
 	if e.Act != audit.MailboxSet {
 		return e.Detail
@@ -40,6 +42,9 @@ func (e event) PlainDetail() string {
 	pairs := strings.Split(e.Detail, " ")
 	for i, pair := range pairs {
 		name, value, _ := strings.Cut(pair, "=")
+		if declared, ok := schema.ByName(name); ok {
+			pairs[i] = declared.Name + "=" + value
+		}
 		number, err := strconv.ParseUint(value, 10, 64)
 		if err == nil && (name == "pause" || name == "overflow" || name == "keys") {
 			setting, _ := wire.ParseSetting(name)

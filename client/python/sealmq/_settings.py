@@ -137,7 +137,7 @@ DURATION_SETTINGS = {
     "keep",
 }
 
-# Nodes report these settings under their earlier names.
+# Nodes report these settings under other names.
 SETTING_BY_OLD_NAME = {
     "life": "ttl",
     "backoff-most": "backoff_max",

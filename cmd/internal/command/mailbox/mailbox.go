@@ -359,9 +359,9 @@ func setHelp() string {
 	return help.String() + setNotes
 }
 
-const setNotes = `Each key is shown with its default, which KEY=default restores. Output prints ttl= as
-life= and backoff-max= as backoff-most=. Both spellings are accepted. Most new mailboxes
-start with keys-last=1y; see sealmq help mailbox create.
+const setNotes = `Each key is shown with its default, which KEY=default restores. Most new mailboxes
+start with keys-last=1y; see sealmq help mailbox create. JSON and audit events have life
+for ttl, and backoff-most for backoff-max. Input accepts those names too.
 
 A change applies to later sends and receives. Stored messages keep their TTL, and lowering
 a limit does not delete any message immediately. The exceptions are keep, keep-messages and
