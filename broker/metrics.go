@@ -57,7 +57,6 @@ func (b *Broker) registerMetrics() {
 		ends := func() float64 { return float64(id.NotAfter().Unix()) }
 		gauge(labels, "certificate_expiry_timestamp_seconds",
 			"Expiry time of the listener's certificate, in Unix seconds.", ends)
-		gauge(labels, "certificate_expiry_seconds", "Former name of sealmq_certificate_expiry_timestamp_seconds.", ends)
 		gauge(labels, "authority_expiry_timestamp_seconds",
 			"Expiry time of the CA that issued the listener's certificate, in Unix seconds.",
 			func() float64 {

@@ -62,9 +62,10 @@ func testOperatorListener(t *testing.T) {
 		`sealmq_commit_seconds_count{node="n1"}`, `sealmq_fsync_seconds_count{node="n1"}`,
 		`sealmq_connections{node="n1"} 1`, `sealmq_cluster_nodes{node="n1"} 1`, `process_start_time_seconds{node="n1"}`,
 		`sealmq_journal_bytes{node="n1"}`, `sealmq_state_bytes{node="n1"}`, `sealmq_memory_entries_bytes{node="n1"}`,
-		`sealmq_memory_outboxes_bytes{node="n1"}`, `sealmq_certificate_expiry_seconds{listener="client",node="n1"}`,
-		`sealmq_certificate_expiry_seconds{listener="peer",node="n1"}`,
-		`sealmq_certificate_expiry_seconds{listener="operator",node="n1"}`,
+		`sealmq_memory_outboxes_bytes{node="n1"}`,
+		`sealmq_certificate_expiry_timestamp_seconds{listener="client",node="n1"}`,
+		`sealmq_certificate_expiry_timestamp_seconds{listener="peer",node="n1"}`,
+		`sealmq_certificate_expiry_timestamp_seconds{listener="operator",node="n1"}`,
 		`sealmq_group_applied_index{group="0",node="n1"}`, `sealmq_group_commit_index{group="1",node="n1"}`,
 	} {
 		if !strings.Contains(metrics, line) {
