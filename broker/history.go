@@ -74,7 +74,8 @@ func (h historyNode) Status() (*wire.ClusterStatusReply, string) {
 	s := h.server.Status()
 	switch {
 	case s.Health == wire.HealthNoQuorum:
-	case slices.ContainsFunc(s.Groups, func(g wire.GroupStatus) bool { return g.Leader == "" }):
+	case slices.ContainsFunc(s.Groups, func(g wire.GroupStatus) bool { return g.Leader == "" }),
+		h.node.BelowFloor():
 		return s, "no_leader"
 	case h.node.FullMember() != "":
 		return s, "full"

@@ -25,6 +25,8 @@ func (b *Broker) notReadyReason(storing bool) string {
 		return "a certificate of this node has expired"
 	case b.node.Stalled():
 		return "a write to the node's disk is stalled"
+	case !b.node.Ready() && b.node.BelowFloor():
+		return "the cluster is starting, or some of its nodes must be upgraded"
 	case !b.node.Ready():
 		return "a group has no known leader, or the node has lost contact with the other nodes"
 	case storing && b.node.FullMember() != "":

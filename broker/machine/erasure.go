@@ -61,26 +61,6 @@ func (c *Control) appendToLedger(e storage.LedgerEntry) {
 	c.batch.PutLedger(&c.ledger)
 }
 
-// LedgerLevel returns the feature level to which a restore must raise a cluster to repeat these ledger entries, or 0 if
-// the level of any backup will do.
-func LedgerLevel(entries [][]byte) (level uint8) {
-	for _, row := range entries {
-		var e storage.LedgerEntry
-		if e.Decode(row) == nil {
-			level = max(level, ledgerLevels[e.Kind])
-		}
-	}
-	return level
-}
-
-var ledgerLevels = map[storage.LedgerKind]uint8{
-	storage.LedgerAddresses:  LevelAddresses,
-	storage.LedgerPerson:     LevelPeople,
-	storage.LedgerWithdrawal: LevelWithdrawals,
-	storage.LedgerRecording:  LevelRestore,
-	storage.LedgerRevocation: LevelRevocations,
-}
-
 // EraseNamed is an [Erase] that also stores a hash of the mailbox's name. A node can then confirm the erasure to a
 // caller who supplies the name, long after the mailbox was deleted.
 type EraseNamed struct {

@@ -31,7 +31,7 @@ func (c *Control) Audits(ctx context.Context) (bool, error) {
 // may not have been written.
 func (c *Control) Record(ctx context.Context, command *machine.Audit) (machine.Code, error) {
 	call := &peerrpc.RecordAudit{Command: *command}
-	err := c.node.rpc.Call(ctx, c.Leader(), call)
+	err := c.callLeader(ctx, call)
 	return call.Code, err
 }
 

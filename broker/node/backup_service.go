@@ -74,7 +74,7 @@ func (n *Node) handleLacksPoint(from string, call *peerrpc.LacksPoint) error {
 // backupNode implements [backups.Node].
 type backupNode struct{ *Node }
 
-func (n backupNode) Control() backups.Control   { return n.control }
+func (n backupNode) Control() backups.Control   { return backupControl{n.control} }
 func (n backupNode) Layout() *storage.Layout    { return n.membership.Roster.Layout() }
 func (n backupNode) Leader(group uint16) string { return membershipNode(n).Leader(group) }
 func (n backupNode) StateBytes() uint64         { return n.stores.Metrics()[storage.State].DiskBytes }
@@ -106,6 +106,12 @@ func (g backupReplica) CommitPoint(ctx context.Context, point [16]byte) error {
 	_, err := g.Commit(ctx, g.pointCommand(point))
 	return err
 }
+
+// backupControl implements [backups.Control].
+type backupControl struct{ *Control }
+
+// Fresh is also false below the floor, so that this node writes no backup for the leader of an older version.
+func (c backupControl) Fresh() bool { return c.Control.Fresh() && !c.isBelowFloor() }
 
 // pointCommand returns the command that records a backup's point in the group. It names the time of the newest backup,
 // so that the group can forget older points. If the control group lags on this node, the group only keeps more of them.

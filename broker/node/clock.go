@@ -181,10 +181,9 @@ func (n *Node) compareClocks(reports map[string]report) {
 	}
 }
 
-// followClocks makes this node, and the groups that it leads, follow clocks that were set. Until every group can hold a
-// step, the node only slews its clock: that is all that protects messages from a wall clock that leaps.
+// followClocks makes this node, and the groups that it leads, follow clocks that were set.
 func (n *Node) followClocks() {
-	if n.clock.hasMajority && !n.anyGroup(func(g *Group) bool { return g.Level() < machine.LevelSetTime }) {
+	if n.clock.hasMajority {
 		n.clock.stepIfFarOff()
 	}
 	for g := range n.heldGroups() {

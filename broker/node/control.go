@@ -66,17 +66,25 @@ func (c *Control) Grants() *machine.Grants { return c.machine.Grants() }
 // Renewals returns the certificates that the cluster stores for renewal.
 func (c *Control) Renewals() machine.Renewals { return c.machine.Renewals() }
 
+// callLeader asks the leader of the control group to propose a command.
+func (c *Control) callLeader(ctx context.Context, call peerrpc.Call) error {
+	if err := c.checkFloor(); err != nil {
+		return err
+	}
+	return c.node.rpc.Call(ctx, c.Leader(), call)
+}
+
 // KeepCertificate stores a client's certificate in the cluster, through the leader of the control group.
 func (c *Control) KeepCertificate(ctx context.Context, command *machine.CertificateSeen) (machine.Code, error) {
 	call := &peerrpc.KeepCertificate{Command: *command}
-	err := c.node.rpc.Call(ctx, c.Leader(), call)
+	err := c.callLeader(ctx, call)
 	return call.Code, err
 }
 
 // KeepStatements stores the signed name of a client, through the leader of the control group.
 func (c *Control) KeepStatements(ctx context.Context, command *machine.StatementPut) (machine.Code, error) {
 	call := &peerrpc.KeepStatements{Command: *command}
-	err := c.node.rpc.Call(ctx, c.Leader(), call)
+	err := c.callLeader(ctx, call)
 	return call.Code, err
 }
 

@@ -32,7 +32,7 @@ type Group struct {
 	proposer       *proposer
 	time           *groupTime
 	compacting     chan struct{} // held during compactLog; unlike a mutex, it lets virtual time pass during the sync
-	raisedAt       time.Time     // when this node last proposed to raise the new group; watchNodes' own
+	raisedAt       time.Time     // when this node last proposed to raise the group; watchNodes' own
 	awaitedEntries atomic.Int64  // entries proposed here whose outcomes somebody waits for
 	onFreed        func(*machine.Outcome)
 	ready          chan struct{} // closed when log and proposer are set, because events may come before
@@ -142,9 +142,17 @@ func (g *Group) TimeMillis() int64 { return g.rules.TimeMillis() }
 // Level returns the group's feature level, which determines the commands that the group may use.
 func (g *Group) Level() uint8 { return g.rules.Level() }
 
-// MustLead returns nil if this node leads the group. It returns [ErrNotYet] if the node was elected but is not ready,
-// and [ErrNotLeader] otherwise.
+// MustLead returns nil if this node leads the group and may serve it. It returns [ErrNotYet] or [ErrBelowFloor] if the
+// node was elected but is not ready, and [ErrNotLeader] otherwise.
 func (g *Group) MustLead() error {
+	if err := g.checkElected(); err != nil {
+		return err
+	}
+	return g.checkFloor()
+}
+
+// checkElected is [Group.MustLead] at any feature level.
+func (g *Group) checkElected() error {
 	switch s := g.log.State(); {
 	case s.Leading && g.node.clock.compared.Load():
 		return nil
@@ -192,18 +200,29 @@ func (g *Group) HasVote() bool { return g.log.HasVote() }
 // precondition, if not nil, is checked after the wait. If it returns false, nothing is proposed
 // and Propose returns [ErrMoved]. precondition must not block or take locks.
 func (g *Group) Propose(precondition func() bool, commands ...Command) error {
+	if err := g.checkFloor(); err != nil {
+		return err
+	}
 	return g.proposer.add(precondition, commands...)
 }
 
 // ProposeRelief is like [Group.Propose], for commands that reduce the group's load, such as acks. These commands may
 // use twice the normal capacity, so they make progress while other commands wait.
 func (g *Group) ProposeRelief(precondition func() bool, commands ...Command) error {
+	if err := g.checkFloor(); err != nil {
+		return err
+	}
 	return g.proposer.addRelief(precondition, commands...)
 }
 
 // ProposeNow is like [Group.Propose], for a caller that must not block. It ignores the capacity limit, so each caller
 // may have only one such command in flight.
-func (g *Group) ProposeNow(c Command) error { return g.proposer.addNow(c) }
+func (g *Group) ProposeNow(c Command) error {
+	if err := g.checkFloor(); err != nil {
+		return err
+	}
+	return g.proposer.addNow(c)
+}
 
 // Commit proposes a command, and returns its code when it is applied.
 func (g *Group) Commit(ctx context.Context, command interface{ Append([]byte) []byte }) (machine.Code, error) {

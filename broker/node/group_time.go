@@ -1,12 +1,14 @@
 package node
 
 import (
+	"cmp"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/internal/release"
 	"github.com/sealmq/sealmq/storage"
 )
 
@@ -66,7 +68,8 @@ func (t *groupTime) chooseTime() (int64, *machine.SetTime) {
 	}
 	held := steps.HeldMillis > 0
 	switch {
-	case t.rules.Level() < machine.LevelSetTime:
+	case t.rules.Level() < release.FloorLevel: // The entry raises the group, and leaves any jump to the next one.
+		return cmp.Or(applied, now), nil
 	case confirming:
 		return now, &machine.SetTime{ToMillis: now, Confirmed: true}
 	case t.clock.rig != nil: // a test moves the clock, and means it
@@ -132,7 +135,7 @@ func (g *Group) ConfirmTime() error {
 // control group's time is old. It also announces changes of the time. It is called every second.
 func (g *Group) tickIfTimeNeedsSetting() {
 	g.announceTimeChange()
-	if g.MustLead() != nil || g.Level() < machine.LevelSetTime {
+	if g.MustLead() != nil {
 		return
 	}
 	now, set := g.time.chooseTime()

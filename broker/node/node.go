@@ -34,6 +34,7 @@
 //   - The stores may lag behind the journal, whose entries a start replays.
 //   - Other nodes can call before the groups have started. A handler that needs the groups checks Node.joined first.
 //   - [Group.MustLead] fails until the node has compared its clock with the other nodes.
+//   - A group below [release.FloorLevel] gets no command from this node but the one that raises it.
 //   - All background tasks have returned before the logs and the stores are closed.
 package node
 
@@ -194,13 +195,17 @@ func (n *Node) startedGroups() []*Group {
 	return slices.Collect(n.heldGroups())
 }
 
-// Ready reports whether the node can serve requests. A node is ready when it knows the leader of every group in
-// which it votes, its grants are up to date, and it has compared its clock with the other nodes.
+// Ready reports whether the node can serve requests. A node is ready when every group in which it votes has a
+// known leader and has reached the floor, its grants are up to date, and it has compared its clock with the other
+// nodes.
 func (n *Node) Ready() bool {
 	if n.joined.Load() == nil {
 		return false
 	}
-	if n.anyGroup(func(g *Group) bool { return g.Leader() == "" && (g.id == controlGroup || n.votesIn(g.id)) }) {
+	isUnready := func(g *Group) bool {
+		return (g.Leader() == "" || g.isBelowFloor()) && (g.id == controlGroup || n.votesIn(g.id))
+	}
+	if n.anyGroup(isUnready) {
 		return false
 	}
 	return n.control.Fresh() && n.clock.compared.Load() && !n.stopping.Load()

@@ -84,7 +84,7 @@ type Testing struct {
 	Dropping func(group uint16)
 	// Joining is called after the node has connected to its peers and before its groups start. It may block.
 	Joining func()
-	// Level caps the feature level at which a new group starts.
+	// Level is the highest feature level that the node reports, as an older version would.
 	Level uint8
 	// Opened is filled in when the node has opened its journal and stores.
 	Opened *Opened

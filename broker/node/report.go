@@ -8,7 +8,6 @@ import (
 	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/broker/internal/disks"
 	"github.com/sealmq/sealmq/broker/internal/membership"
-	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/codec"
 	"github.com/sealmq/sealmq/internal/sys/beat"
 )
@@ -98,7 +97,7 @@ func parseReport(b []byte) (report, bool) {
 // encodeOwnReport returns the encoded report that this node sends to the others every second.
 func (n *Node) encodeOwnReport() []byte {
 	r := report{
-		n.clock.wall().UnixMilli(), n.disks.Space.Usage(), n.Lacks(), machine.Level, n.lacksVote(), n.Stalled(),
+		n.clock.wall().UnixMilli(), n.disks.Space.Usage(), n.Lacks(), n.ownLevel(), n.lacksVote(), n.Stalled(),
 		n.alike.ownDigests(n.LayoutVersion() > 0),
 		n.noClients.Load(), n.disks.Speed.IsSlow(), n.disks.Speed.WriteTime(),
 	}
@@ -162,7 +161,7 @@ func (n *Node) recentReports() map[string]report {
 func (n *Node) MemberStatuses() []MemberStatus {
 	reports := n.recentReports()
 	reports[n.o.Node] = report{
-		lacks: n.Lacks(), level: machine.Level, noVote: n.lacksVote(), stalled: n.Stalled(),
+		lacks: n.Lacks(), level: n.ownLevel(), noVote: n.lacksVote(), stalled: n.Stalled(),
 		slowDisk: n.disks.Speed.IsSlow(),
 	}
 	all := make([]MemberStatus, 0, len(n.Members()))
@@ -181,8 +180,8 @@ func (n *Node) MemberStatuses() []MemberStatus {
 	return all
 }
 
-// watchNodes runs the periodic checks until ctx ends. It compares clocks and settings with the other nodes, raises the
-// level of new groups, watches disk space and the quota of idempotency keys, and proposes checksums.
+// watchNodes runs the periodic checks until ctx ends. It compares clocks and settings with the other nodes, raises
+// groups to the floor, watches disk space and the quota of idempotency keys, and proposes checksums.
 func (n *Node) watchNodes(ctx context.Context) {
 	began, eachSecond := time.Now(), beat.Once{Period: reportInterval}
 	for {
@@ -190,7 +189,7 @@ func (n *Node) watchNodes(ctx context.Context) {
 		n.compareClocks(reports)
 		n.followClocks()
 		every := reportInterval
-		raising := n.raiseNewGroups(reports)
+		raising := n.raiseGroups(reports, time.Since(began))
 		if !n.clock.compared.Load() || raising && time.Since(began) < silentAfter {
 			every = fastPoll
 		}
@@ -204,38 +203,4 @@ func (n *Node) watchNodes(ctx context.Context) {
 			return
 		}
 	}
-}
-
-// raiseNewGroups gives each new group that this node leads the level that all members know. It reports whether a new
-// group is still waiting, which should not take long. A group that was raised before keeps its level until an operator
-// finishes the upgrade. Until then, every node can go back to the version that it ran.
-func (n *Node) raiseNewGroups(reports map[string]report) (waiting bool) {
-	level := commonLevel(reports, len(n.Members()))
-	if most := n.o.Testing.Level; most > 0 {
-		level = min(level, most)
-	}
-	for g := range n.heldGroups() {
-		if g.rules.Level() > 1 {
-			continue
-		}
-		waiting = true
-		if level > 1 && g.MustLead() == nil && time.Since(g.raisedAt) > reportInterval {
-			g.raisedAt = time.Now()
-			g.ProposeNow(Command{(&machine.Raise{Level: level}).Append, Nobody{}})
-		}
-	}
-	return waiting
-}
-
-// commonLevel returns the highest level that all members know. As long as the report of any member is missing, that is
-// the first level.
-func commonLevel(reports map[string]report, members int) uint8 {
-	if len(reports) < members-1 {
-		return 1
-	}
-	level := uint8(machine.Level)
-	for _, r := range reports {
-		level = min(level, r.level)
-	}
-	return level
 }

@@ -329,12 +329,8 @@ func (r *restorer) restoreSetup() error {
 	})
 }
 
-// describeOrigin returns what the restored cluster tells its clients about the backup. That is nothing for a backup
-// below the level of those fields, because nodes of the backup's version may have to read the row.
+// describeOrigin returns what the restored cluster tells its clients about the backup.
 func describeOrigin(b *backup.Opened) storage.BackupOrigin {
-	if b.Summary.Level < machine.LevelBackupFindings {
-		return storage.BackupOrigin{}
-	}
 	point := b.List.Time().UnixMilli()
 	for _, older := range b.List.OlderGroups() {
 		point = min(point, older.Time.UnixMilli())

@@ -12,6 +12,7 @@ import (
 	"github.com/sealmq/sealmq/broker/internal/membership"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/audit"
+	"github.com/sealmq/sealmq/internal/release"
 	"github.com/sealmq/sealmq/raftlog"
 	"github.com/sealmq/sealmq/storage"
 )
@@ -35,23 +36,14 @@ type amendment struct {
 	err   error
 }
 
-// beginAmendment starts to change a restored group in a new term. It raises the feature level if the restore needs
-// that, and adds the command that marks the group as restored.
+// beginAmendment starts to change a restored group in a new term. It raises the group to the floor, and adds
+// the command that marks the group as restored.
 func (r *restorer) beginAmendment(group uint16, rules applier) *amendment {
 	a := &amendment{group: group, rules: rules, rows: r.stores.Reader(group)}
 	a.at, _, a.err = a.rows.Applied()
 	a.at.Term++
-	level := machine.LedgerLevel(r.Ledger)
-	if r.heirs > 1 { // The ledger then gets entries that older versions cannot read.
-		level = max(level, machine.LevelMoreGroups)
-	}
-	if len(r.Omit) > 0 { // Older versions would apply the omitted entries to later backups.
-		level = max(level, machine.LevelOmissions)
-	}
-	if level > 0 {
-		a.addCommand((&machine.Raise{Level: level}).Append)
-		a.applyEntry()
-	}
+	a.addCommand((&machine.Raise{Level: release.FloorLevel}).Append)
+	a.applyEntry()
 	a.addCommand((&machine.Restored{}).Append)
 	return a
 }

@@ -162,6 +162,8 @@ func (s *Server) toFailure(g Group, err error) *wire.Failure {
 	case errors.Is(err, node.ErrNotYet):
 		// This usually ends with the next commit, so the client's own backoff fits better than retryAfterMillis.
 		return &wire.Failure{Code: wire.CodeUnavailable, Detail: clipText(err.Error())}
+	case errors.Is(err, node.ErrBelowFloor):
+		return &wire.Failure{Code: wire.CodeUnavailable, Detail: err.Error(), RetryAfterMillis: retryAfterMillis}
 	case errors.Is(err, node.ErrNotLeader):
 		leader := s.leaderHint(g)
 		if leader.Node == s.o.Node {

@@ -246,10 +246,17 @@ const (
 	HealthClosed   = "closed"    // the cluster was restored, and no operator has opened it
 	// HealthTimeAhead means that the cluster's time is so far ahead of the nodes' clocks that clients refuse to send.
 	HealthTimeAhead = "time_ahead"
+	// HealthOutdated means that nodes refuse mail until those of [Status.NodesToUpgrade] are upgraded.
+	HealthOutdated = "outdated"
 )
 
 // Stores reports whether all groups of the cluster accept messages.
 func (s *Status) Stores() bool { return s.Health == HealthOK || s.Health == HealthDegraded }
+
+// HasLeaders reports whether every group has a leader that answers requests.
+func (s *Status) HasLeaders() bool {
+	return s.Health != HealthNoQuorum && s.Health != HealthNoLeader && s.Health != HealthOutdated
+}
 
 // judgeStorage lowers the health if a cluster with a quorum cannot store messages. No single node can tell, because the
 // leader that it names may be gone.
@@ -262,6 +269,8 @@ func (s *Status) judgeStorage(answers []*wire.ClusterStatusReply) {
 	}
 	s.discountWeakNodes()
 	switch {
+	case s.waitsForUpgrade():
+		s.Health, s.CanLose = HealthOutdated, 0
 	case !s.Stores():
 	case slices.ContainsFunc(s.Groups, func(g GroupStatus) bool { return !led[g.Group] }):
 		s.Health, s.CanLose = HealthNoLeader, 0

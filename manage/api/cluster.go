@@ -20,7 +20,7 @@ import (
 type Status struct {
 	Kind    string        `json:"kind"`
 	Cluster string        `json:"cluster"`
-	Health  string        `json:"health"` // ok, degraded, no_quorum, no_leader, full, closed or time_ahead
+	Health  string        `json:"health"` // ok, degraded, no_quorum, no_leader, full, closed, time_ahead or outdated
 	CanLose int           `json:"can_lose"`
 	Nodes   []StatusNode  `json:"nodes"`
 	Groups  []StatusGroup `json:"groups"`
@@ -30,6 +30,8 @@ type Status struct {
 	Time    *TimeState    `json:"time,omitempty"`
 	// Disagreeing names nodes that run as separate clusters.
 	Disagreeing []string `json:"disagreeing,omitempty"`
+	// ToUpgrade names the nodes of older versions that keep the cluster below the feature level of this program.
+	ToUpgrade []string `json:"to_upgrade,omitempty"`
 }
 
 // StatusOf describes the status of a cluster.
@@ -37,6 +39,7 @@ func StatusOf(s *admin.Status) Status {
 	d := Status{
 		Kind: "Status", Cluster: s.Cluster, Health: s.Health, CanLose: s.CanLose,
 		Nodes: []StatusNode{}, Groups: []StatusGroup{}, Stores: s.Stores(), Disagreeing: s.Disagreeing,
+		ToUpgrade: s.NodesToUpgrade(),
 	}
 	if t := TimeStateOf(s); t != (TimeState{}) {
 		d.Time = &t
@@ -83,6 +86,9 @@ func (d Status) Render(p *Page) {
 	}
 	if len(d.Disagreeing) > 0 {
 		p.Line("%s disagree on the members, and run as separate clusters", strings.Join(d.Disagreeing, ", "))
+	}
+	if d.Health == admin.HealthOutdated {
+		p.Line("the upgraded nodes serve no mail until these are upgraded too: %s", strings.Join(d.ToUpgrade, ", "))
 	}
 	if d.Time != nil {
 		d.Time.renderWarning(p)
@@ -238,8 +244,8 @@ func TimeStateOf(s *admin.Status) TimeState {
 // renderWarning prints a warning if the cluster's time is ahead of the clocks or on hold.
 func (t TimeState) renderWarning(p *Page) {
 	if t.AheadSeconds > 0 {
-		p.Line("the cluster's time is %s ahead of the nodes' clocks. If the clocks are right, finish any upgrade and "+
-			"set it back, which deletes nothing: sealmq clock confirm", human.Span(t.AheadSeconds))
+		p.Line("the cluster's time is %s ahead of the nodes' clocks. If the clocks are right, set it back, "+
+			"which deletes nothing: sealmq clock confirm", human.Span(t.AheadSeconds))
 	} else if t.HeldSeconds > 0 {
 		p.Line("the clocks jumped forward by %s: expiry, delays and scheduled backups are paused until the clocks "+
 			"have agreed for 5 minutes. If the clocks are correct, resume now, which deletes the messages that have "+

@@ -21,9 +21,6 @@ func NewFacts() *Facts {
 	}
 }
 
-// levelBackups is the feature level from which on nodes tell about backups.
-const levelBackups = 3
-
 // electionWait is how long a group may be without a leader before that is worth telling.
 const electionWait = 2 * time.Second
 
@@ -59,11 +56,11 @@ func (f *Facts) AskCluster(ctx context.Context, c *client.Client) {
 	case err != nil:
 		f.Unreachable = err
 		return
-	case f.Status.Health == admin.HealthNoQuorum, f.Status.Health == admin.HealthNoLeader:
-		f.Unchecked["mailboxes"] = "a group has no leader"
+	case !f.Status.HasLeaders():
+		f.Unchecked["mailboxes"] = "a group has no leader that serves it"
 		return
 	default:
-		if f.Status.Backups == nil && len(f.Status.Groups) > 0 && f.Status.Groups[0].Level >= levelBackups {
+		if f.Status.Backups == nil {
 			f.Failed["backups"] = "no node reported the backup status"
 		}
 		f.Blocks, err = client.Collect(admin.New(c).Blocks(ctx))

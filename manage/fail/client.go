@@ -3,11 +3,13 @@ package fail
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/advice"
+	"github.com/sealmq/sealmq/internal/release"
 	"github.com/sealmq/sealmq/internal/sys/shell"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -192,6 +194,19 @@ var CannotStore = map[string]*Error{
 	admin.HealthClosed:   newUnhealthyError("closed", "the cluster was restored and is still closed to services"),
 	admin.HealthTimeAhead: newUnhealthyError("time_ahead",
 		"the cluster's time is more than a day ahead of the clocks of its nodes: clients refuse to send"),
+	admin.HealthOutdated: newUnhealthyError("outdated",
+		"the upgraded nodes serve no mail until the others are upgraded too"),
+}
+
+// BelowFloor refuses to replace the nodes of a cluster one at a time, because this version serves no mail at the
+// cluster's feature level. A node shows only the message of a failed rehearsal, so the advice is part of it.
+func BelowFloor(level int) *Error {
+	return &Error{
+		Exit: ExitConflict, Code: string(client.CodePreconditionFailed),
+		Message: fmt.Sprintf("the cluster is at feature level %d, and a rolling upgrade needs %d. With the previous "+
+			"release, first run: sealmq upgrade finish --yes. With an older one, stop and start all nodes together",
+			level, release.FloorLevel),
+	}
 }
 
 // newUnhealthyError returns a retryable error for a cluster in poor health, with the advice to run sealmq doctor.

@@ -64,9 +64,9 @@ func Gather(ctx context.Context, e ops.Env, c *client.Client, files Files) (*Rep
 		r.Previous.HasHead = previous.Audit != nil && previous.Audit.Events > 0
 		r.Previous.PageChanged, _ = previous.hasChangedPage() // The page may have been archived.
 	}
-	if health := f.Status.Health; health == admin.HealthNoQuorum || health == admin.HealthNoLeader {
+	if !f.Status.HasLeaders() {
 		for _, part := range []string{partPermissions, partMailboxes, partAudit, partAccess} {
-			r.Unchecked[part] = "a group has no leader"
+			r.Unchecked[part] = "a group has no leader that serves it"
 		}
 		return r, ctx.Err()
 	}

@@ -35,6 +35,8 @@ var healths = map[string]health{
 	admin.HealthClosed:   {"warning", "The cluster is closed", "It was restored, and no operator has opened it yet."},
 	admin.HealthTimeAhead: {"problem", "The cluster's time is ahead of its clocks",
 		"Clients refuse to send until an operator confirms the clock."},
+	admin.HealthOutdated: {"problem", "Some nodes must be upgraded",
+		"The upgraded nodes serve no mail until the others follow."},
 }
 
 func healthOf(s *admin.Status) health {
@@ -117,7 +119,7 @@ func showOverview(v *visit) error {
 		}
 	}
 	facts := doctor.NewFacts()
-	if facts.Status = status; hasLeaders(status) {
+	if facts.Status = status; status.HasLeaders() {
 		d.Unhealthy = v.unhealthy()
 	}
 	if s := d.Unhealthy.Value; s != nil {
@@ -154,7 +156,7 @@ func showNodes(v *visit) error {
 	for _, g := range status.Groups {
 		d.Groups = append(d.Groups, group{GroupStatus: g})
 	}
-	if hasLeaders(status) {
+	if status.HasLeaders() {
 		if layout, err := v.admin().Layout(v.ctx); err != nil {
 			d.NoLayout = explain(err).Error()
 		} else {

@@ -77,11 +77,6 @@ func (v *visit) end() {
 // status asks the nodes, which answer even without a quorum.
 func (v *visit) status() (*admin.Status, error) { return admin.New(v.Client).Status(v.ctx) }
 
-// hasLeaders reports whether requests can be expected to get an answer.
-func hasLeaders(s *admin.Status) bool {
-	return s.Health != admin.HealthNoQuorum && s.Health != admin.HealthNoLeader
-}
-
 // needQuorum fails at once where a request for a leader would wait for its time limit.
 func (v *visit) needQuorum() error {
 	if !v.has(readStatus) {

@@ -27,6 +27,7 @@ code is 5:
   FULL          a node's disk is nearly full; receiving still works
   CLOSED        the cluster was restored and has not been opened yet
   TIME_AHEAD    the cluster's time is over a day ahead of its clocks: see sealmq clock
+  OUTDATED      upgraded nodes serve no mail until the named nodes are upgraded too
 
 RESERVE is the part of FREE that a node keeps in a file, to release when its disk is
 full. A node is in one of these states:

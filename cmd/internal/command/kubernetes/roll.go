@@ -12,9 +12,11 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
+	"github.com/sealmq/sealmq/cmd/internal/clidoc"
 	"github.com/sealmq/sealmq/cmd/internal/kubectl"
 	"github.com/sealmq/sealmq/internal/advice"
 	"github.com/sealmq/sealmq/internal/human"
+	"github.com/sealmq/sealmq/internal/release"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/doctor"
 	"github.com/sealmq/sealmq/manage/fail"
@@ -61,6 +63,11 @@ func newRoll(a *cli.App) *cobra.Command {
 				return &fail.Error{Exit: fail.ExitDenied, Code: string(client.CodePermissionDenied),
 					Message: "only operators can replace pods", Hint: advice.AsOperator}
 			}
+			r.readStatus = func(ctx context.Context) (*admin.Status, error) {
+				ctx, cancel := a.Request(ctx)
+				defer cancel()
+				return admin.New(c).Status(ctx)
+			}
 			r.checkNodes = func(ctx context.Context) (map[string]string, error) {
 				ctx, cancel := a.Request(ctx)
 				defer cancel()
@@ -101,6 +108,7 @@ type roll struct {
 		listPods(context.Context) ([]pod, error)
 		evictPod(context.Context, pod) error
 	}
+	readStatus  func(context.Context) (*admin.Status, error)
 	checkNodes  func(context.Context) (versions map[string]string, err error)
 	say         func(format string, args ...any)
 	wait, pause time.Duration
@@ -126,6 +134,9 @@ func (r *roll) run(ctx context.Context) error {
 		if next < 0 {
 			return nil
 		}
+		if err := r.checkFloor(ctx); err != nil {
+			return err
+		}
 		if len(pods) < 3 && !r.confirmed {
 			return fail.Usage("a cluster of fewer than three nodes is unavailable while a pod is replaced: " +
 				"add --yes to confirm")
@@ -137,6 +148,18 @@ func (r *roll) run(ctx context.Context) error {
 		}
 		r.replaced = append(r.replaced, api.RestartItem{Node: name, State: "restarted", From: versions[name]})
 	}
+}
+
+// checkFloor refuses a cluster in which a new pod would serve no mail, and so would never become ready.
+func (r *roll) checkFloor(ctx context.Context) error {
+	status, err := r.readStatus(ctx)
+	if err != nil {
+		return r.explainStop(err)
+	}
+	if level := clidoc.UpgradeOf(status).Level; level < release.FloorLevel {
+		return fail.BelowFloor(level)
+	}
+	return nil
 }
 
 // awaitHealth returns when the cluster has been healthy for r.pause.

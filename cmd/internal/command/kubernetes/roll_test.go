@@ -9,6 +9,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sealmq/sealmq/client/admin"
+	"github.com/sealmq/sealmq/internal/release"
 	"github.com/sealmq/sealmq/manage/fail"
 )
 
@@ -17,6 +19,7 @@ type fakeSet struct {
 	t         *testing.T
 	pods      []pod
 	nodes     int
+	level     int
 	evicted   []string
 	evictedAt time.Time
 	degraded  func() bool
@@ -53,6 +56,10 @@ func (f *fakeSet) checkNodes(context.Context) (map[string]string, error) {
 	return versions, nil
 }
 
+func (f *fakeSet) readStatus(context.Context) (*admin.Status, error) {
+	return &admin.Status{Groups: []admin.GroupStatus{{Level: release.FloorLevel}, {Group: 1, Level: f.level}}}, nil
+}
+
 func TestRoll(t *testing.T) {
 	for name, c := range map[string]struct {
 		change  func(*fakeSet)
@@ -65,6 +72,7 @@ func TestRoll(t *testing.T) {
 		"degraded":      {func(f *fakeSet) { f.degraded = func() bool { return true } }, fail.ExitConflict, ""},
 		"half scaled":   {func(f *fakeSet) { f.nodes = 4 }, fail.ExitConflict, ""},
 		"no budget":     {func(f *fakeSet) { f.refusal = errors.New("budget") }, fail.ExitConflict, ""},
+		"low level":     {func(f *fakeSet) { f.level-- }, fail.ExitConflict, ""},
 		"one node":      {func(f *fakeSet) { f.pods, f.nodes = f.pods[:1], 1 }, fail.ExitUsage, ""},
 		"flapping": {func(f *fakeSet) { f.degraded = func() bool { return time.Now().Unix()%4 == 0 } },
 			fail.ExitConflict, ""},
@@ -74,10 +82,13 @@ func TestRoll(t *testing.T) {
 			fail.ExitPartial, "c b a"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			f := &fakeSet{t: t, nodes: 3, degraded: func() bool { return false },
+			f := &fakeSet{t: t, nodes: 3, level: release.FloorLevel, degraded: func() bool { return false },
 				pods: []pod{{name: "c", outdated: true}, {name: "b", outdated: true}, {name: "a", outdated: true}}}
 			c.change(f)
-			r := roll{pods: f, checkNodes: f.checkNodes, say: t.Logf, wait: time.Minute, pause: 5 * time.Second}
+			r := roll{
+				pods: f, readStatus: f.readStatus, checkNodes: f.checkNodes, say: t.Logf,
+				wait: time.Minute, pause: 5 * time.Second,
+			}
 			if err := r.run(t.Context()); exitOf(err) != c.exit || strings.Join(f.evicted, " ") != c.evicted {
 				t.Errorf("%s: evicted %v, exit %d: %v", name, f.evicted, exitOf(err), err)
 			}

@@ -25,6 +25,7 @@ import (
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
+	"github.com/sealmq/sealmq/internal/release"
 	"github.com/sealmq/sealmq/internal/schema"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/process"
@@ -494,11 +495,8 @@ func (p installedProgram) Rehearse(ctx context.Context, level uint8) (string, er
 			json.Unmarshal([]byte(line), &said) // other lines are notes
 		}
 	}
-	switch {
-	case err == nil:
+	if err == nil {
 		return "", fmt.Errorf("%s is not SealMQ", p.path)
-	case strings.Contains(said.Message, rehearseFlag):
-		return "", fmt.Errorf("%s is an older version that does not support restart-all", p.path)
 	}
 	return "", fmt.Errorf("it would not start again: %s", cmp.Or(said.Message, cmp.Or(ctx.Err(), err).Error()))
 }
@@ -514,6 +512,9 @@ func (p installedProgram) Restart() {
 func (s *server) rehearse(level uint8) error {
 	if level > machine.Level {
 		return machine.ErrLevel
+	}
+	if level < release.FloorLevel {
+		return fail.BelowFloor(int(level))
 	}
 	c, err := s.load()
 	if err != nil {
