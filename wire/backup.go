@@ -134,8 +134,8 @@ func (d *BackupDamage) read(r *codec.Reader) {
 	*d = BackupDamage{int64(r.U64()), r.U64(), r.U64(), r.U64(), readTexts(r, "names", DamageNameBytes)}
 }
 
-// SetDamage turns the request into a report of damaged backup files. A node that supports the option decides whether
-// the new backup must be a full backup.
+// SetDamage turns the request into a report of damaged backup files. The node decides whether the new backup must be a
+// full backup.
 func (m *BackupCreate) SetDamage(d BackupDamage) { m.Options = m.Options.Set(createDamage, d.value()) }
 
 // Damage returns the report that [BackupCreate.SetDamage] added. ok is false if there is none.

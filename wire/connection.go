@@ -31,13 +31,20 @@ const (
 
 // The capabilities of clients.
 const (
-	ClientCodePaused Capabilities = 1 << 0 // the client supports CodePaused; other clients get CodeFull instead
+	ClientCodePaused Capabilities = 1 << 0 // the client supports CodePaused
 	// ClientLongTTL means that the client uses every TTL above 14 days that a mailbox's owner has signed. If it seals a
 	// message for 14 days nevertheless, it has missed a change, and gets CodeMailboxGone.
 	ClientLongTTL Capabilities = 1 << 2
-	// ClientShared means that the client accepts shared bodies. Other clients get only the per-mailbox part of a
-	// fan-out message.
+	// ClientShared means that the client accepts shared bodies.
 	ClientShared Capabilities = 1 << 9
+)
+
+// NodeCapabilities are those that every node announces, and ClientCapabilities those that a node requires of every
+// client.
+const (
+	NodeCapabilities = CapOrderingKey | CapDelay | CapPriority | CapLife | CapSendMany | CapPatterns | CapFanout |
+		CapEnsure | CapReceipts
+	ClientCapabilities = ClientCodePaused | ClientCodePredecessor | ClientLongTTL | ClientShared
 )
 
 // Proofs is a set of methods by which a client can authenticate to a node. A bit never changes its meaning.

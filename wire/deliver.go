@@ -309,7 +309,7 @@ type Empty uint8
 
 // The reasons for an empty delivery. If several apply, a node sends the first one in this list.
 const (
-	EmptyNotSaid Empty = 0 // no reason was given: the node is older, or messages have only just arrived
+	EmptyNotSaid Empty = 0 // no reason was given: messages have only just arrived
 	EmptyPaused  Empty = 1 // receiving is paused
 	EmptyLimit   Empty = 2 // the mailbox has reached its limit of leased messages
 	EmptyNoKey   Empty = 3 // the ready messages are sealed for key epochs that the receiver did not list

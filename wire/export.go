@@ -52,8 +52,9 @@ const importWhole = 1
 // SetWhole makes [ImportReply.Whole] true.
 func (m *ImportReply) SetWhole() { m.Options = m.Options.Set(importWhole, nil) }
 
-// Whole reports whether the cluster's feature level supports lossless imports. At that level, an import drops no
-// message, shortens no TTL, refuses a large message with missing pieces, and accepts pieces that are sent again.
+// Whole reports whether the import is lossless: it drops no message, shortens no TTL, refuses a large message with
+// missing pieces, and accepts pieces that are sent again. Nodes always set it, and a client that depends on it must
+// refuse a reply without it.
 func (m *ImportReply) Whole() bool {
 	_, ok := m.Options.Get(importWhole)
 	return ok

@@ -161,8 +161,7 @@ func grantLimits(o Options) (l GrantLimits, set bool, err error) {
 	return l, true, nil
 }
 
-// SetLimits sets the grant's rate limits, replacing any existing ones. A node that does not support rate limits refuses
-// the request.
+// SetLimits sets the grant's rate limits, replacing any existing ones. The option is critical.
 func (m *GrantAdd) SetLimits(l GrantLimits) {
 	m.Options = m.Options.Set(optionGrantLimits|OptionCritical, l.value())
 }
@@ -206,7 +205,7 @@ func Covers(resource, principal, mailbox string) bool {
 }
 
 // optionOwnName, without a value, says that the resource of a grant is OwnName. It is critical in grant_add. The field
-// of the resource then has the subject followed by ".>", because earlier clients refuse anything but a pattern there.
+// of the resource then has the subject followed by ".>", because that field must be a pattern.
 const optionOwnName = 3
 
 // SetResource sets the resource, which may be [OwnName]. Set the subject first.

@@ -45,7 +45,7 @@ const (
 
 	// KnownTroubles contains all conditions that this version defines.
 	KnownTroubles Troubles = 1<<iota - 1
-	// AllTroubles contains the conditions of version 0.2.0. Its value never changes.
+	// AllTroubles contains only the first six conditions, unlike [KnownTroubles]. Its value never changes.
 	AllTroubles Troubles = 63
 	// SendTroubles contains the conditions that stop sends, or will soon. An empty mailbox can have them too.
 	SendTroubles = TroubleFull | TroubleKeysEnding | TroubleUnsigned | TroubleSignatureEnding | TroubleNoKeyRecord |

@@ -20,7 +20,7 @@ const linkBytes = 16 + 4 + 16
 
 // SetLink marks h as the header of a piece or of a large message.
 func (h *ClearHeader) SetLink(l Link) {
-	tag := HeaderLarge // not critical: an older receiver could not read the other messages of a delivery
+	tag := HeaderLarge // not critical: a receiver that does not support it must still read the rest of a delivery
 	if l.Piece {
 		tag = HeaderPiece | OptionCritical
 	}

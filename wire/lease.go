@@ -236,8 +236,7 @@ func (m *LeaseReply) Decode(payload []byte) error {
 	return finish(&r, TypeLeaseReply)
 }
 
-// nackFinal is the option of a nack that makes a failure the last one. It has no value. It is not critical: a node that
-// skips it counts an ordinary failure, and its answer shows that the messages are not dead.
+// nackFinal is the option of a nack that makes a failure the last one. It has no value. It is not critical.
 const nackFinal = 1
 
 // SetFinal makes a [NackReject] dead-letter the messages immediately.

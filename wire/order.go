@@ -2,8 +2,7 @@ package wire
 
 import "github.com/sealmq/sealmq/internal/codec"
 
-// ClientCodePredecessor means that the client supports [CodePredecessorFailed]. Other clients get [CodeOverloaded]
-// instead, and retry the message.
+// ClientCodePredecessor means that the client supports [CodePredecessorFailed].
 const ClientCodePredecessor Capabilities = 1 << 1
 
 // The options of ordered delivery. None is critical.

@@ -77,8 +77,7 @@ type DeadMove struct {
 const leaseRequeued = 2
 
 // SetRequeued adds two counts to the reply to a [DeadMove]. expired is the number of requeued messages that are past
-// the expiry time in their clear header. shortened is the number that will be deleted before that time, because the
-// cluster's upgrade is not finished.
+// the expiry time in their clear header. Nodes always send 0 for shortened.
 func (m *LeaseReply) SetRequeued(expired, shortened uint32) {
 	value := codec.AppendUvarint(codec.AppendUvarint(nil, uint64(expired)), uint64(shortened))
 	m.Options = m.Options.Set(leaseRequeued, value)

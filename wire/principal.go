@@ -18,7 +18,7 @@ type PrincipalList struct {
 // PrincipalListReply is a page of principals. A principal has one item for each of its certificates, or a single item
 // if it has none. The items of a principal are consecutive.
 type PrincipalListReply struct {
-	Complete bool // the cluster records the certificates that clients connect with
+	Complete bool // always true: the cluster records the certificates that clients connect with
 	Items    []PrincipalItem
 	Next     string // value of After for the next page; empty if this is the last page
 	Options  Options

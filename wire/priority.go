@@ -8,14 +8,13 @@ const (
 	PriorityUrgent uint8 = 4
 )
 
-// SetPriority gives the message a priority. The option is critical, so a node without [CapPriority] refuses the
-// message.
+// SetPriority gives the message a priority. The option is critical.
 func (h *ClearHeader) SetPriority(priority uint8) {
 	h.Options = h.Options.Set(HeaderPriority|OptionCritical, []byte{priority})
 }
 
 // EffectivePriority returns the priority that nodes act on. It is [PriorityNormal] unless the option is critical:
-// versions 0.1.0 and 0.2.0 stored other priority options with any value, and ignored them.
+// nodes store other priority options with any value, and ignore them.
 func (h *ClearHeader) EffectivePriority() uint8 {
 	for i := range h.Options {
 		if o := &h.Options[i]; o.Tag == HeaderPriority|OptionCritical && len(o.Value) == 1 {

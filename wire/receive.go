@@ -117,7 +117,7 @@ func (m *Credit) Decode(payload []byte) error {
 }
 
 // Unsubscribe ends the subscription that has the same request id. The reply is a [SubscriptionEnd]. Existing leases
-// remain valid. With the request id of a [Pull], it ends that pull's wait, except at nodes up to version 0.5.0.
+// remain valid. With the request id of a [Pull], it ends that pull's wait.
 type Unsubscribe struct {
 	Options Options
 }
@@ -203,7 +203,7 @@ func (it *DeliverItem) SetHistory(h History) {
 }
 
 // History returns the item's delivery history. ok is false if the node sent none. Nodes omit the empty history of a
-// first delivery, and nodes of version 0.2.0 never send a history.
+// first delivery.
 func (it *DeliverItem) History() (h History, ok bool) {
 	if len(it.Options) == 0 {
 		return History{}, false

@@ -36,7 +36,8 @@ func (m *CertificateGetReply) Authority() []byte {
 // SetTracksRenewals says that the cluster records who holds a renewal, and takes the renewals of all roles.
 func (m *PrincipalListReply) SetTracksRenewals() { m.Options = m.Options.Set(listTracks, nil) }
 
-// TracksRenewals reports whether [PrincipalListReply.SetTracksRenewals] was called.
+// TracksRenewals reports whether [PrincipalListReply.SetTracksRenewals] was called. Nodes always set the option, and a
+// client that depends on it must refuse a reply without it.
 func (m *PrincipalListReply) TracksRenewals() bool { return m.Options.has(listTracks) }
 
 // SetHeld says that the holder of a renewal last connected with a saved certificate from the same CA.

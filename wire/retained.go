@@ -58,8 +58,8 @@ func (m *Import) Acked() map[uint64]uint32 { return m.Options.acked(m.Items) }
 func (m *PeekReply) checkAcked(r *codec.Reader) { m.Options.checkAcked(r, len(m.Items)) }
 func (m *Import) checkAcked(r *codec.Reader)    { m.Options.checkAcked(r, len(m.Items)) }
 
-// ackedOption returns the option itemsAcked. Only its critical form counts, because 0.2.0 accepts the other one with
-// any value.
+// ackedOption returns the option itemsAcked. Only its critical form counts, because the other one is valid with any
+// value.
 func (o Options) ackedOption() (value []byte, ok bool) {
 	for i := range o {
 		if o[i].Tag == itemsAcked|OptionCritical {

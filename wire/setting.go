@@ -139,8 +139,8 @@ func (m *MailboxInfo) SetSettings(all []SettingValue) {
 	m.Options = m.Options.Set(infoSettings, value)
 }
 
-// Settings returns the effective value of each setting that the node supports. It returns nil if the node is too old to
-// report settings.
+// Settings returns the effective value of each setting that the node supports. It returns nil if the option is absent
+// or malformed.
 func (m *MailboxInfo) Settings() (all []SettingValue) {
 	value, _ := m.Options.Get(infoSettings)
 	for r := codec.NewReader(value); r.Len() > 0; {

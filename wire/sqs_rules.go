@@ -2,7 +2,7 @@ package wire
 
 import "github.com/sealmq/sealmq/internal/codec"
 
-// The options with which requests select the delivery rules of Amazon SQS. They need feature level 5.
+// The options with which requests select the delivery rules of Amazon SQS.
 const (
 	resolveSQSRules   = 28 // no value
 	pullSQSRules      = 5  // u8 flags, varint messages of one ordering key
@@ -17,7 +17,8 @@ const (
 // SetSQSRules reports that the mailbox's group supports [SQSRules], retakes and deduplication IDs.
 func (m *ResolveReply) SetSQSRules() { m.Options = m.Options.Set(resolveSQSRules, nil) }
 
-// SQSRules reports whether [ResolveReply.SetSQSRules] was called.
+// SQSRules reports whether [ResolveReply.SetSQSRules] was called. Nodes always set the option, and a client that
+// depends on it must refuse a reply without it.
 func (m *ResolveReply) SQSRules() bool { return m.Options.has(resolveSQSRules) }
 
 // SQSRules are the parameters of a [Pull] that selects the delivery rules of Amazon SQS.
@@ -29,7 +30,8 @@ type SQSRules struct {
 	NamedAttempt bool
 }
 
-// SetSQSRules selects the delivery rules of Amazon SQS. A node that does not support them ignores the option.
+// SetSQSRules selects the delivery rules of Amazon SQS. The option is not critical, so check
+// [ResolveReply.SQSRules] first.
 func (m *Pull) SetSQSRules(rules SQSRules) {
 	var flags byte
 	if rules.NamedAttempt {

@@ -24,9 +24,9 @@ func TestAddressRulesDecide(t *testing.T) {
 	put := func(subject, former, ranges string) *AddressPut {
 		return &AddressPut{"operator/root", subject, prefixes(former), prefixes(ranges)}
 	}
-	h.apply(&Raise{LevelAddresses - 1})
+	h.apply(&Raise{levelAddresses - 1})
 	h.want(CodeUnsupported, put("apps.a", "", "10.2.1.0/24"))
-	h.apply(&Raise{LevelAddresses})
+	h.apply(&Raise{levelAddresses})
 	h.want(CodeOK, put("apps.a", "", "10.3.0.0/16"))
 	h.want(CodeNotFound, put("apps.a", "", "10.2.1.0/24"))
 	h.want(CodeOK, put("apps.a", "10.3.0.0/16", "10.2.1.0/24 10.9.0.0/16 2001:db8::/32"))

@@ -80,7 +80,7 @@ func (c *Audit) decode(r *codec.Reader, _ *names) { c.ReadFields(r) }
 // applyAudit passes an act to the audit log, which may refuse it. It also requests the checks of the backup
 // destination that follow a recovery, and enters an accepted cmd.Recording in the ledger.
 func (c *Control) applyAudit(cmd *Audit, o *Outcome) {
-	if cmd.Recording != nil && c.level < LevelRestore {
+	if cmd.Recording != nil && c.level < levelRestore {
 		o.Code = CodeMalformed // as on a replica that does not know the flag
 		return
 	}
@@ -111,7 +111,7 @@ func (c *Control) Audit() *AuditState { return c.audit.shown.Load() }
 
 // beginAudit begins the audit log with the grants that were made before there was one.
 func (c *Control) beginAudit() {
-	if c.level < LevelAudit || c.audit.head.Last > 0 {
+	if c.level < levelAudit || c.audit.head.Last > 0 {
 		return
 	}
 	for g := range c.grants.List("", [8]byte{}) {
@@ -202,7 +202,7 @@ func (l *auditLog) admitAct(act audit.Act, o *Outcome) bool {
 // recordAct appends an event without checking the principal's allowance. Use it only for acts that must never be
 // refused, and that cannot be repeated without another act that is checked.
 func (l *auditLog) recordAct(act audit.Act) {
-	if l.level < LevelAudit {
+	if l.level < levelAudit {
 		return
 	}
 	if act.Principal != "" {

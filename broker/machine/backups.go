@@ -47,8 +47,8 @@ func (c *BackupsPut) decode(r *codec.Reader, _ *names) {
 // putBackups replaces the cluster's row about backups, and sets the ledger's key if it has none. It refuses a row that
 // is not the next version, or that has fields above the group's feature level.
 func (c *Control) putBackups(cmd *BackupsPut, o *Outcome) {
-	if cmd.Row.Extended() && c.level < LevelBackupNotes || cmd.Row.Run.Lost != 0 && c.level < LevelRestore ||
-		cmd.Row.HasExactness() && c.level < LevelExactBackups || cmd.Row.Replay.Due && c.level < LevelLedgerReplay ||
+	if cmd.Row.Extended() && c.level < levelBackupNotes || cmd.Row.Run.Lost != 0 && c.level < levelRestore ||
+		cmd.Row.HasExactness() && c.level < levelExactBackups || cmd.Row.Replay.Due && c.level < LevelLedgerReplay ||
 		cmd.Row.HasFindings() && c.level < LevelBackupFindings {
 		o.Code = codeOf(errRange) // as on a replica that cannot read the row
 		return
@@ -271,7 +271,7 @@ func (m *Mail) discardMessages(c *Discard, o *Outcome) {
 		if span.State == storage.SpanDone {
 			return CodeNotFound
 		}
-		if span.State == storage.SpanPiece && rows.level >= LevelUploads {
+		if span.State == storage.SpanPiece && rows.level >= levelUploads {
 			broken[p.parked.link.First] = true
 		}
 		if p.parked != nil {

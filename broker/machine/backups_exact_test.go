@@ -14,7 +14,7 @@ func TestExactnessNeedsItsLevel(t *testing.T) {
 	h := newControlHistory(t)
 	put := &BackupsPut{Row: storage.Backups{Version: 1, Newest: storage.Backup{Exactness: exactness.Disk}}}
 	for i, want := range []exactness.Code{exactness.Level, exactness.Disk} {
-		h.apply(&Raise{uint8(LevelExactBackups - 1 + i)})
+		h.apply(&Raise{uint8(levelExactBackups - 1 + i)})
 		if outcome := h.apply(put); h.c.Backups().Newest.Exactness != want {
 			t.Errorf("at level %d: %s", h.c.Level(), outcome)
 		}
@@ -40,7 +40,7 @@ func TestReplayAfterARecoveryNeedsItsLevel(t *testing.T) {
 
 func TestPointsBeforeTheNewestBackupAreForgotten(t *testing.T) {
 	h := newControlHistory(t)
-	h.apply(&Raise{LevelFewPoints})
+	h.apply(&Raise{levelFewPoints})
 	var points []PointAfter
 	for hours := range int64(4) { // The second run is the last that succeeds.
 		p := PointAfter{BackupMillis: h.c.now + (min(hours, 2)-5)*60*minuteMillis}

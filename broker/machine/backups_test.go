@@ -11,7 +11,7 @@ func TestNotesOnBackupsNeedTheirLevel(t *testing.T) {
 	h := newControlHistory(t)
 	for level, want := range []Code{CodeMalformed, CodeOK} {
 		put := &BackupsPut{Row: storage.Backups{Version: 1, KitMillis: 1}}
-		raise := &Raise{uint8(LevelBackupNotes - 1 + level)}
+		raise := &Raise{uint8(levelBackupNotes - 1 + level)}
 		out, err := h.c.Apply([]Entry{h.log.entry(raise), h.log.entry(put)}, nil, true)
 		if err != nil {
 			t.Fatal(err)
@@ -24,7 +24,7 @@ func TestNotesOnBackupsNeedTheirLevel(t *testing.T) {
 
 func TestRestoreFeaturesNeedTheirLevel(t *testing.T) {
 	h := newControlHistory(t)
-	h.apply(&Raise{LevelRestore - 1})
+	h.apply(&Raise{levelRestore - 1})
 	h.apply(&BackupsPut{LedgerKey: [32]byte{1}, Row: storage.Backups{Version: 1}})
 	partial := &BackupsPut{Row: storage.Backups{Version: 2, Run: storage.BackupRun{Lost: 4}}}
 	for entries, want := range []string{"malformed\n", "ok\n"} {
@@ -36,6 +36,6 @@ func TestRestoreFeaturesNeedTheirLevel(t *testing.T) {
 		if b := h.c.Backups(); int(b.Ledger.Entries) != entries || len(b.Run.Lost.List()) != entries {
 			t.Errorf("at level %d: %+v", h.c.Level(), b)
 		}
-		h.apply(&Raise{LevelRestore})
+		h.apply(&Raise{levelRestore})
 	}
 }

@@ -20,16 +20,16 @@ type claim struct {
 
 // makeRoom frees capacity for a claim, and reports whether the message may be stored. It removes retained and expired
 // messages, oldest first. If that would be enough, it also removes idle uploads, and unleased messages of a mailbox
-// with overflow=drop-oldest. From LevelAdmission on, an import removes only what has expired.
+// with overflow=drop-oldest. From levelAdmission on, an import removes only what has expired.
 //
-// From LevelWholeSend on, a claim that has removed anything unexpired always succeeds. A piece therefore drops no
+// From levelWholeSend on, a claim that has removed anything unexpired always succeeds. A piece therefore drops no
 // message, because its upload may never finish. With drop-oldest, the byte limit applies to messages and to uploads
 // separately.
 func (mb *mailbox) makeRoom(rows mailboxRows, c claim) bool {
-	set, whole := mb.settings, rows.level >= LevelWholeSend
-	drops := set.dropOldest && !(c.imported && rows.level >= LevelWholeImport)
+	set, whole := mb.settings, rows.level >= levelWholeSend
+	drops := set.dropOldest && !(c.imported && rows.level >= levelWholeImport)
 	apart := drops && whole // uploads are counted apart from messages
-	sparesRetained := apart && c.piece || c.imported && rows.level >= LevelAdmission
+	sparesRetained := apart && c.piece || c.imported && rows.level >= levelAdmission
 	limit, maxBytes := set.messages, set.bytes-c.size
 	if c.piece && drops {
 		limit = math.MaxUint64

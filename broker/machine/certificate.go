@@ -80,7 +80,7 @@ func (c *Retire) Append(dst []byte) []byte {
 
 func (c *Retire) decode(r *codec.Reader, _ *names) { c.Key = r.Array16() }
 
-// ExpiredKeptMillis is how long a certificate is retained after it expires, from [LevelClientCerts] on and as capacity
+// ExpiredKeptMillis is how long a certificate is retained after it expires, from levelClientCerts on and as capacity
 // allows. Without this period, the expiry warning would stop exactly when the holder is locked out.
 const ExpiredKeptMillis = 30 * 24 * 60 * minuteMillis
 
@@ -99,7 +99,7 @@ func (r Renewals) Waiting(publicKey []byte, ownUntilMillis int64) (der []byte) {
 // Has reports whether the cluster already has a certificate for c's key that is valid at least as long.
 func (r Renewals) Has(c *CertificateSeen) bool { return r[c.Key].UntilMillis >= c.UntilMillis }
 
-// ChangesHeld reports whether c changes a renewal's state, from [LevelHeldRenewals] on. The renewal itself makes it
+// ChangesHeld reports whether c changes a renewal's state, from levelHeldRenewals on. The renewal itself makes it
 // held, and an older certificate takes that back.
 func (r Renewals) ChangesHeld(c *CertificateSeen) bool {
 	row := r[c.Key]
@@ -119,7 +119,7 @@ func (c *Control) publishRenewals() {
 // MaxCertificates unexpired certificates are stored.
 func (c *Control) putRenewal(cmd *CertificatePut, o *Outcome) {
 	row := storage.Certificate{Key: cmd.Key, UntilMillis: cmd.UntilMillis, DER: cmd.Certificate}
-	if before := c.certificates[cmd.Key]; c.level >= LevelHeldRenewals {
+	if before := c.certificates[cmd.Key]; c.level >= levelHeldRenewals {
 		switch {
 		case before.State == storage.CertificateRenewal:
 			row.ShownUntilMillis = before.ShownUntilMillis
@@ -135,7 +135,7 @@ func (c *Control) putRenewal(cmd *CertificatePut, o *Outcome) {
 // recordSeenCertificate updates whether a client holds its renewal, and stores the certificate that it connected with
 // unless that adds nothing new. It refuses a new key if MaxCertificatesSeen unexpired certificates are stored.
 func (c *Control) recordSeenCertificate(cmd *CertificateSeen, o *Outcome) {
-	if c.level >= LevelHeldRenewals && Renewals(c.certificates).ChangesHeld(cmd) {
+	if c.level >= levelHeldRenewals && Renewals(c.certificates).ChangesHeld(cmd) {
 		row := c.certificates[cmd.Key]
 		if row.State == storage.CertificateHeld {
 			row.State, row.ShownUntilMillis = storage.CertificateRenewal, cmd.UntilMillis
@@ -168,7 +168,7 @@ func (c *Control) retireCertificate(cmd *Retire, o *Outcome) {
 // limit.
 func (c *Control) keepCertificate(row storage.Certificate, limit int, o *Outcome) {
 	ended := c.confirmedMillis()
-	if c.level >= LevelClientCerts && len(c.certificates) < limit {
+	if c.level >= levelClientCerts && len(c.certificates) < limit {
 		ended -= ExpiredKeptMillis
 	}
 	for key, kept := range c.certificates {

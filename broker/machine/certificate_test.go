@@ -10,7 +10,7 @@ func TestRenewalIsHeldFromItsLevelOn(t *testing.T) {
 	const early, late = 2 * testNow, 3 * testNow
 	old, renewed := &CertificateSeen{id16(1), early, []byte("old")}, &CertificateSeen{id16(1), late, []byte("new")}
 	put := &CertificatePut{"operator/root", id16(1), late, []byte("new")}
-	for _, level := range []uint8{LevelHeldRenewals - 1, LevelHeldRenewals} {
+	for _, level := range []uint8{levelHeldRenewals - 1, levelHeldRenewals} {
 		h := newControlHistory(t)
 		h.apply(&Raise{level})
 		h.apply(old)
@@ -19,7 +19,7 @@ func TestRenewalIsHeldFromItsLevelOn(t *testing.T) {
 			held    bool
 			shown   int64
 		}{{put, false, early}, {old, false, early}, {renewed, true, 0}, {put, true, 0}, {old, false, early}} {
-			if level < LevelHeldRenewals {
+			if level < levelHeldRenewals {
 				step.held, step.shown = false, 0
 			}
 			h.apply(step.command)

@@ -75,7 +75,7 @@ func (r mailboxRows) findDedupID(sender, id [16]byte, purgedBefore uint64) (free
 // storeOnce is storeMessage for an item that may have a deduplication ID.
 func (s *sending) storeOnce(it *SendItem, o *Outcome) (seq uint64, duplicate bool, code Code) {
 	id := findOption(it.Options, optionDedupID)
-	if len(id) != len(it.ID) || it.Keyed || it.Link != nil || s.rows.level < LevelSQSRules {
+	if len(id) != len(it.ID) || it.Keyed || it.Link != nil || s.rows.level < levelSQSRules {
 		seq, code = s.storeMessage(it)
 		return seq, false, code
 	}

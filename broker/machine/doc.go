@@ -12,7 +12,7 @@
 // pages of 256. A page stores spans: ranges of messages in the same state, so a whole batch changes state in one step.
 //
 // A message that needs data of its own, or that would hold back the head, is parked: it gets its own rows, and the
-// queue marks its number as done. This applies to delayed and dead messages (from [LevelParked] on), large messages and
+// queue marks its number as done. This applies to delayed and dead messages (from levelParked on), large messages and
 // their pieces, messages with an ordering key, a priority, a receipt request, a last error or a gap mark, and messages
 // that the receivers have left far behind or whose leases are spilled (see lease_spill.go). A parked message never
 // returns to the queue, but is leased like any other.

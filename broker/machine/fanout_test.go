@@ -66,7 +66,7 @@ func TestSharedBodyGoesWithItsLastMessage(t *testing.T) {
 				&SessionPut{"ada", box, []SessionItem{{sessionID(1), minutes(testNow) + 60, nil}}})
 			c.Sends = append(c.Sends, way.send)
 		}
-		mustEqual(t, "before the level", run(&Raise{LevelFanout}, c)[1].Code, CodeUnsupported)
+		mustEqual(t, "before the level", run(&Raise{levelFanout}, c)[1].Code, CodeUnsupported)
 		for _, o := range run(c, c)[1].Fanout {
 			mustEqual(t, "a repeat", o.Sends, []SendRun{{Count: 1, Duplicate: true, Seq: 1}})
 		}

@@ -16,7 +16,7 @@ import (
 // Items get results like those of a [Send], but with their source sequence numbers. Processing stops at the first
 // rejected item. An expired item gets CodeExpired and does not stop processing.
 //
-// From LevelWholeImport on, a large message with missing pieces gets CodePrecondition. A command that contains only
+// From levelWholeImport on, a large message with missing pieces gets CodePrecondition. A command that contains only
 // pieces imports them again, even if the import has already passed their sequence numbers.
 //
 // If any item has Rules, LastError, SealedMinutes or AckedMinutes, the command is a [KindImportRules].
@@ -27,7 +27,7 @@ type Import struct {
 	After     uint64        // the import must have reached this source number, so that it has no gaps
 	Sessions  []SessionItem // all sessions that the items need; their expiry times are ignored
 	Items     []ImportItem
-	Gaps      *OpenGaps // may be nil; needs LevelOrderGaps
+	Gaps      *OpenGaps // may be nil; needs levelOrderGaps
 
 	withRules bool // decode reads a KindImportRules
 	withGaps  bool // decode accepts Gaps
@@ -127,7 +127,7 @@ func (c *Import) kind() Kind {
 
 func (c *Import) selectFormat(kind Kind, level uint8) {
 	c.withRules = kind == KindImportRules
-	c.withGaps = level >= LevelOrderGaps
+	c.withGaps = level >= levelOrderGaps
 }
 
 // Append appends the command to an entry.
@@ -166,14 +166,14 @@ const minImportItemBytes = 1 + 4*4 + 1 + 1 + 16 + 2
 const importLink = 0x80
 
 // ImportSenderTTL is a flag in [ImportItem.Dead] which means that the sender chose the message's TTL. It is independent
-// of whether the message is a dead letter. Below LevelDeadExpiry it must not be set, because it would be read as part
+// of whether the message is a dead letter. Below levelDeadExpiry it must not be set, because it would be read as part
 // of the reason.
 const ImportSenderTTL storage.DeadReason = 0x40
 
-// ImportAfterGap is a flag like [ImportSenderTTL] which means that the message follows a gap. It needs LevelOrderGaps.
+// ImportAfterGap is a flag like [ImportSenderTTL] which means that the message follows a gap. It needs levelOrderGaps.
 const ImportAfterGap storage.DeadReason = 0x20
 
-// ImportPassed is another such flag, for a dead letter that its ordering key has passed. It needs LevelAdmission.
+// ImportPassed is another such flag, for a dead letter that its ordering key has passed. It needs levelAdmission.
 const ImportPassed storage.DeadReason = 0x10
 
 func (c *Import) decode(r *codec.Reader, n *names) {
@@ -253,7 +253,7 @@ func (mb *mailbox) importMessages(rows mailboxRows, o *Outcome, c *Import) stora
 	got := mb.row.Imported
 	first := mb.queue.next
 	got.Source = c.Source
-	again := rows.level >= LevelWholeImport &&
+	again := rows.level >= levelWholeImport &&
 		!slices.ContainsFunc(c.Items, func(it ImportItem) bool { return !it.Link.IsPiece() })
 	for i := range c.Items {
 		it := &c.Items[i]
@@ -296,9 +296,9 @@ func (mb *mailbox) importMessages(rows mailboxRows, o *Outcome, c *Import) stora
 // importMessage stores one message, within the same limits as one that is sent.
 func (s *sending) importMessage(it *ImportItem) Code {
 	mb, rows := s.mailbox, s.rows
-	senderTTL := rows.level >= LevelDeadExpiry && it.takeFlag(ImportSenderTTL)
-	afterGap := rows.level >= LevelOrderGaps && it.takeFlag(ImportAfterGap)
-	passed := rows.level >= LevelAdmission && it.takeFlag(ImportPassed)
+	senderTTL := rows.level >= levelDeadExpiry && it.takeFlag(ImportSenderTTL)
+	afterGap := rows.level >= levelOrderGaps && it.takeFlag(ImportAfterGap)
+	passed := rows.level >= levelAdmission && it.takeFlag(ImportPassed)
 	passed = passed && it.Dead != 0 && it.AckedMinutes == 0 && it.Rules != nil && it.Rules.Ordered
 	notAfter := s.ageImported(it, senderTTL)
 	switch {
@@ -320,7 +320,7 @@ func (s *sending) importMessage(it *ImportItem) Code {
 		switch code := s.admitLink(link, &room); {
 		case code == CodePrecondition && link.Piece:
 			return CodeExpired
-		case code == CodePrecondition && rows.level < LevelWholeImport:
+		case code == CodePrecondition && rows.level < levelWholeImport:
 			link = nil // its receiver finds it damaged
 		case code != CodeOK:
 			return code
@@ -406,7 +406,7 @@ func (s *sending) hasPlace(it *ImportItem) bool {
 func (s *sending) importedUntil(it *ImportItem) uint32 {
 	in := func(millis int64) uint32 { return uint32((s.rows.now + millis + clockSlackMillis) / minuteMillis) }
 	switch {
-	case s.rows.level < LevelWholeImport:
+	case s.rows.level < levelWholeImport:
 		return s.notAfter(&SendItem{NotAfterMinutes: min(it.NotAfterMinutes, in(s.mailbox.settings.maxTTLMillis))})
 	case it.Link.IsPiece(): // its expiry time at the source says nothing about its message
 		return in(dayMillis)
@@ -490,7 +490,7 @@ func (mb *mailbox) importOpenGaps(rows mailboxRows, g *OpenGaps, last uint64) {
 func (s *sending) noteSkipped(it *ImportItem) {
 	mb := s.mailbox
 	ordered := mb.settings.strict || it.Rules != nil && it.Rules.Ordered
-	if s.rows.level < LevelOrderGaps || !ordered || !s.hasPlace(it) {
+	if s.rows.level < levelOrderGaps || !ordered || !s.hasPlace(it) {
 		return
 	}
 	gaps := &mb.features.Gaps

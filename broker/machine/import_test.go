@@ -107,7 +107,7 @@ func TestImportStoresNoMessageWithoutItsPieces(t *testing.T) {
 }
 
 func TestImportedDeadLetterStaysPassed(t *testing.T) {
-	for level, ready := range map[uint8]uint64{LevelAdmission - 1: 0, LevelAdmission: 1} {
+	for level, ready := range map[uint8]uint64{levelAdmission - 1: 0, levelAdmission: 1} {
 		b := newPiecesBoxAt(t, level)
 		c := b.importOf(b.send(4, 1, 60), 1)
 		for i := range c.Items {

@@ -21,7 +21,7 @@ func (c *Control) invitePerson(p storage.Person, id [8]byte, invitation [32]byte
 	if invitation != [32]byte{} && !c.hasLostAccess(inviter) {
 		p.Invitation = invitation
 		p.InvitedUntilMillis = c.now + InvitationMillis
-		if c.level >= LevelInvitations && inviter != p.Creator {
+		if c.level >= levelInvitations && inviter != p.Creator {
 			p.Inviter = inviter
 		}
 	}
@@ -38,7 +38,7 @@ func clearInvitation(p *storage.Person) {
 func (c *Control) hasLostAccess(inviter string) bool {
 	name, isPerson := strings.CutPrefix(inviter, PersonPrefix)
 	_, blocked := c.blocks[inviter]
-	return c.level >= LevelInvitations && isPerson && (blocked || c.people[name].role != RoleOperator)
+	return c.level >= levelInvitations && isPerson && (blocked || c.people[name].role != RoleOperator)
 }
 
 // indexInvitation keeps c.inviters in step with an account.
@@ -52,7 +52,7 @@ func (c *Control) indexInvitation(p *storage.Person) {
 
 // endInvitations ends the open invitations of a principal that loses access, because it has seen their secrets.
 func (c *Control) endInvitations(inviter, by string) {
-	if c.level < LevelInvitations {
+	if c.level < levelInvitations {
 		return
 	}
 	var names []string

@@ -14,7 +14,7 @@ func TestInvitationsEndWithTheirInviter(t *testing.T) {
 		"restore": func(h *controlHistory) { h.apply(put(root, PersonRevoke, "ann", RoleNone)) },
 		"block":   func(h *controlHistory) { h.apply(&Block{root, ann, 1}) },
 	} {
-		for _, level := range []uint8{LevelInvitations - 1, LevelInvitations} {
+		for _, level := range []uint8{levelInvitations - 1, levelInvitations} {
 			h := newControlHistory(t)
 			h.apply(&Raise{level})
 			h.apply(put(root, PersonAdd, "ann", RoleOperator))
@@ -26,7 +26,7 @@ func TestInvitationsEndWithTheirInviter(t *testing.T) {
 			h.apply(put(root, PersonReset, "reset-by-root", RoleNone))
 			apply(h)
 			h.apply(put(ann, PersonAdd, "late", RoleOperator))
-			released := level < LevelInvitations
+			released := level < levelInvitations
 			for name, open := range map[string]bool{
 				"added-by-ann": released, "reset-by-ann": released, "reset-by-root": true,
 				"late": released || loss == "reset",

@@ -267,20 +267,20 @@ func (m *Mail) publishKeyRecord(c *KeyRecordPublish, proof IdentityProof, o *Out
 	m.staleLookups = append(m.staleLookups, row.ID)
 }
 
-// expiryOf returns when a key record expires, for [storage.Mailbox.KeysUntil]. It returns 0 below LevelKeysLast.
+// expiryOf returns when a key record expires, for [storage.Mailbox.KeysUntil]. It returns 0 below levelKeysLast.
 func (m *Mail) expiryOf(record []byte) uint32 {
-	if m.level < LevelKeysLast {
+	if m.level < levelKeysLast {
 		return 0
 	}
 	return lineage.RecordExpiry(record)
 }
 
-// A mailbox keeps its last keptRecords key records, from the level LevelDropRecords on. Clients only get the newest.
+// A mailbox keeps its last keptRecords key records, from the level levelDropRecords on. Clients only get the newest.
 const keptRecords = 8
 
 // dropOldRecords deletes the records that a new version leaves too far behind: one, unless it skips versions.
 func (m *Mail) dropOldRecords(old *storage.Mailbox, version uint64) {
-	if m.level < LevelDropRecords {
+	if m.level < levelDropRecords {
 		return
 	}
 	for back := range min(old.KeyVersion, keptRecords) {
@@ -328,7 +328,7 @@ func (p IdentityProof) Replaces(row *storage.Mailbox) bool {
 
 // acceptIdentity notes in row that key signs its next record. It returns false if the proof does not allow that.
 func (m *Mail) acceptIdentity(row *storage.Mailbox, key [32]byte, p IdentityProof) bool {
-	if m.level < LevelProvenNames {
+	if m.level < levelProvenNames {
 		return true
 	}
 	l, invalid := lineage.Verify(p.Lineage, key)

@@ -26,7 +26,7 @@ func TestLabelsInOneEntry(t *testing.T) {
 	run := func(commands ...command) []Outcome { return apply(t, m, log.entry(commands...))[0] }
 	run(&Raise{3})
 	want("", run(&CreateWithKeys{"ada", id32(4), nil, []MailboxWithKeys{box}}, put("", "a")), CodeOK, CodeUnsupported)
-	run(&Raise{LevelLabels})
+	run(&Raise{levelLabels})
 	want("c", run(put("", "a"), put("", "a"), put("", "b"), put("a", "c")), CodeOK, CodeOK, CodePrecondition, CodeOK)
 	want("", run(put("c", "d"), &MailboxDelete{"ada", box.ID}, put("d", "e")), CodeOK, CodeOK, CodeNoMailbox)
 }

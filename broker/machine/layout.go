@@ -26,11 +26,11 @@ func (c *LayoutPut) decode(r *codec.Reader, _ *names) {
 // putLayout replaces the cluster's layout. It refuses a row that is not the next version, or that has fields above the
 // group's feature level.
 func (c *Control) putLayout(cmd *LayoutPut, o *Outcome) {
-	if cmd.Row.LeaderZone != "" && c.level < LevelLeaderZone {
+	if cmd.Row.LeaderZone != "" && c.level < levelLeaderZone {
 		o.Code = CodeMalformed // as on a replica that does not know the field
 		return
 	}
-	if cmd.Row.Version != c.layout.Version+1 || cmd.Row.WantedVoters != 0 && c.level < LevelLostVoters {
+	if cmd.Row.Version != c.layout.Version+1 || cmd.Row.WantedVoters != 0 && c.level < levelLostVoters {
 		o.Code = CodePrecondition
 		return
 	}

@@ -305,7 +305,7 @@ func (op *leasing) pickMessages() {
 			mb.dirty = true
 		}
 	}
-	if op.leased > 0 && op.rows.level >= LevelParked {
+	if op.leased > 0 && op.rows.level >= levelParked {
 		mb.parkStragglers(op.rows, op.highest)
 	}
 }

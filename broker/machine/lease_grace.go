@@ -47,7 +47,7 @@ func (m *Mail) expireAfterOutage(c *ExpireGrace, o *Outcome) {
 // renewLease sets the deadline that a lease's holder has asked for, and entitles the lease to a grace.
 func (t *transaction) renewLease(l *storage.PageLease, deadlineMillis int64) {
 	l.DeadlineMillis = deadlineMillis
-	if t.level >= LevelGrace {
+	if t.level >= levelGrace {
 		l.LengthMillis = uint32(deadlineMillis - t.now)
 	}
 }

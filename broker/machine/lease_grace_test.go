@@ -48,7 +48,7 @@ func TestLeaseGetsOneGraceForEachExtension(t *testing.T) {
 
 // A worker that is cut off continues with its prefetched messages, ordered or not.
 func TestLostLeaseCountsEveryAttempt(t *testing.T) {
-	for level, want := range map[uint8]uint32{LevelRedeliveries - 1: 1, LevelRedeliveries: 2} {
+	for level, want := range map[uint8]uint32{levelRedeliveries - 1: 1, levelRedeliveries: 2} {
 		for _, order := range []string{"none", "key", "strict"} {
 			b := newLimitBox(t)
 			b.run(&Raise{level})

@@ -18,7 +18,7 @@ func (b *limitBox) retry(c *Lease, seq uint64) {
 }
 
 func TestSQSRulesNeedTheirLevel(t *testing.T) {
-	for level, want := range map[uint8]Code{LevelSQSRules - 1: CodeUnsupported, LevelSQSRules: CodeOK} {
+	for level, want := range map[uint8]Code{levelSQSRules - 1: CodeUnsupported, levelSQSRules: CodeOK} {
 		b := newLimitBox(t)
 		b.run(&Raise{level})
 		send := b.send(2, 1, 60)
@@ -38,7 +38,7 @@ func TestRetryLanesStarveNothing(t *testing.T) {
 	for _, rules := range []*storage.Rules{nil, {Priority: storage.PriorityHigh}} {
 		for _, native := range []bool{false, true} {
 			b := newLimitBox(t)
-			b.run(&Raise{LevelSQSRules})
+			b.run(&Raise{levelSQSRules})
 			lease := b.leaseSQS
 			if native {
 				b.run(&Raise{Level})
@@ -86,7 +86,7 @@ func TestCrashBesideARetryLaneSparesNoMessage(t *testing.T) {
 
 func TestAGapOutlastsAnAckInAnyOrder(t *testing.T) {
 	b := gapBox{newLimitBox(t), "k"}
-	b.run(&Raise{LevelSQSRules})
+	b.run(&Raise{levelSQSRules})
 	b.store(-2, 500, 500)
 	c := b.leaseSQS(2)
 	b.run(c)
@@ -98,7 +98,7 @@ func TestAGapOutlastsAnAckInAnyOrder(t *testing.T) {
 
 func TestOnlyTheOwnerRetakesDeliveredMessages(t *testing.T) {
 	b := newLimitBox(t)
-	b.run(&Raise{LevelSQSRules})
+	b.run(&Raise{levelSQSRules})
 	c := b.lease(1)
 	b.run(b.send(2, 1, 60), c)
 	b.retry(c, 1)
@@ -112,7 +112,7 @@ func TestOnlyTheOwnerRetakesDeliveredMessages(t *testing.T) {
 // Each deadline adds a lease to the message's page, which must not grow until it is written.
 func TestManyExtensionsOfAParkedMessage(t *testing.T) {
 	b := gapBox{newLimitBox(t), "k"}
-	b.run(&Raise{LevelOrder})
+	b.run(&Raise{levelOrder})
 	b.store(500)
 	c := b.lease(1)
 	b.run(c)

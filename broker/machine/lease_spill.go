@@ -10,7 +10,7 @@ import (
 )
 
 // A mailbox keeps the leases of MaxResident messages in memory, and some commands read all these resident messages.
-// From LevelSpill on, further messages are spilled when they are leased: they are parked, and only the store indexes
+// From levelSpill on, further messages are spilled when they are leased: they are parked, and only the store indexes
 // their leases. Neither the memory of a mailbox nor the work of a command grows with their number.
 //
 // Suspects that must be kept apart are always resident, and so are the messages of a strict mailbox. Nobody looks for
@@ -21,7 +21,7 @@ var spillFrom = uint64(MaxResident)
 
 // maxLeased returns how many messages of one mailbox may be leased at a time.
 func (t *transaction) maxLeased() uint64 {
-	if t.level < LevelSpill {
+	if t.level < levelSpill {
 		return MaxResident
 	}
 	return MaxInFlight
@@ -32,7 +32,7 @@ func (mb *mailbox) countResident() uint64 { return mb.counts.leased - mb.feature
 
 // mustSpill reports whether n more leased messages do not fit into memory.
 func (mb *mailbox) mustSpill(rows mailboxRows, n uint64) bool {
-	return mb.countResident()+n > spillFrom && rows.level >= LevelSpill && !mb.settings.strict
+	return mb.countResident()+n > spillFrom && rows.level >= levelSpill && !mb.settings.strict
 }
 
 // spilledCopy returns a lease as a spilled message has it.

@@ -14,92 +14,85 @@ const Level = 7
 
 // The feature level that introduces each feature. Features that are not listed belong to level 1.
 //
-// Levels 2 to 7 are released and frozen, so the behaviour of their commands never changes. The first change that needs
-// another level raises [Level].
+// Levels 2 to 7 are released and frozen, so the behaviour of their commands never changes. Nodes propose nothing at the
+// levels below 7, but their journals may still have entries from then, which every replica must apply as the release
+// did. Only a feature that nodes ask about is exported. The first change that needs another level raises [Level].
 const (
-	LevelChecksums = 2 // replicas compare their rows
+	levelChecksums = 2 // replicas compare their rows
 
-	LevelParked        = 3 // messages such as delayed ones and dead letters are parked outside the queue
-	LevelAudit         = 3 // the control group keeps the audit log
-	LevelBackups       = 3 // backups and restores
-	LevelBlocks        = 3 // principals can be blocked
-	LevelClusterKeys   = 3 // the cluster keeps sealed keyrings, and discards messages whose keys are lost
-	LevelCountEnded    = 3 // messages that are deleted without an ack are counted
-	LevelDeadLetters   = 3 // dead letters can be requeued and discarded
-	LevelDelays        = 3 // delayed and large messages
-	LevelDropRecords   = 3 // a mailbox keeps only its last key records
-	LevelErasure       = 3 // mailboxes can be erased
-	LevelFanout        = 3 // messages can share a body
-	LevelFinalNack     = 3 // a nack can dead-letter a message
-	LevelGrantLimits   = 3 // grants have rate limits
-	LevelHeadersByNeed = 3 // a session header stays for as long as a message needs it
-	LevelImport        = 3 // messages can be imported
-	LevelProvenNames   = 3 // a new identity key requires a proof, and sessions are stored with their principal
-	LevelRenewals      = 3 // the control group keeps renewed certificates
-	LevelSettings      = 3 // mailboxes have settings
-	LevelWorkers       = 3 // a lease records how many messages its receiver handles concurrently
+	levelParked        = 3 // messages such as delayed ones and dead letters are parked outside the queue
+	levelAudit         = 3 // the control group keeps the audit log
+	levelBackups       = 3 // backups and restores
+	levelBlocks        = 3 // principals can be blocked
+	levelClusterKeys   = 3 // the cluster keeps sealed keyrings, and discards messages whose keys are lost
+	levelCountEnded    = 3 // messages that are deleted without an ack are counted
+	levelDeadLetters   = 3 // dead letters can be requeued and discarded
+	levelDelays        = 3 // delayed and large messages
+	levelDropRecords   = 3 // a mailbox keeps only its last key records
+	levelErasure       = 3 // mailboxes can be erased
+	levelFanout        = 3 // messages can share a body
+	levelFinalNack     = 3 // a nack can dead-letter a message
+	levelGrantLimits   = 3 // grants have rate limits
+	levelHeadersByNeed = 3 // a session header stays for as long as a message needs it
+	levelImport        = 3 // messages can be imported
+	levelProvenNames   = 3 // a new identity key requires a proof, and sessions are stored with their principal
+	levelRenewals      = 3 // the control group keeps renewed certificates
+	levelSettings      = 3 // mailboxes have settings
+	levelWorkers       = 3 // a lease records how many messages its receiver handles concurrently
 
-	LevelAccess      = 4 // a mail group records who has sent and read the messages of audited mailboxes
-	LevelAddresses   = 4 // principals can be tied to IP address ranges
-	LevelAges        = 4 // a parked message records since when it waits, and whether a receiver returned it
-	LevelBackupNotes = 4 // the backups row records damage, the recovery kit and the tasks left by a restore
-	LevelBlame       = 4 // an expired lease counts as a failure only for a message that was kept apart
-	LevelBrowse      = 4 // messages can be peeked at and replayed
-	LevelClientCerts = 4 // the control group keeps the certificates that clients connect with
-	LevelDeadExpiry  = 4 // a returned message is dead-lettered when it expires, unless its sender set the TTL
-	LevelForget      = 4 // the metadata of a principal can be listed and erased
-	LevelKeep        = 4 // a mailbox can retain acknowledged messages
-	LevelKeysLast    = 4 // a mailbox records when its keys expire, and its owner can extend them
-	LevelLabels      = 4 // a mailbox can have labels
-	LevelLayout      = 4 // the control group lists the nodes, so that they can join and leave
-	LevelOrder       = 4 // a mailbox can be strictly ordered, and a lease can have several messages of an ordering key
-	LevelLastError   = 4 // a parked message has the error with which a receiver last returned it
-	LevelMoreGroups  = 4 // a restore can divide the mail groups, and erasures then record the number of groups
-	LevelPeople      = 4 // people have accounts, and get their certificates from an issuer
-	LevelPurge       = 4 // messages can be deleted by state
-	LevelQuotas      = 4 // owners can have storage quotas
-	LevelReceipts    = 4 // a group has an outbox of receipts, and a mailbox can accept the cluster's own
-	LevelRequeueTTL  = 4 // a requeued message is retained at least until its sealed expiry time
-	LevelRules       = 4 // a message can have an ordering key or a priority, and can ask for a receipt
-	LevelSetup       = 4 // backups include CAs, settings and their schedule, and a restore lists the rest
-	LevelSetTime     = 4 // a large clock jump is held until it is confirmed, and time can be set back
-	LevelStatements  = 4 // the control group stores what organisations have signed, and a grant can be for OwnName
-	LevelUploads     = 4 // unfinished uploads can be discarded, and idle ones are evicted to free capacity
-	LevelWholeImport = 4 // an import drops no message, shortens no TTL, and stores no message without its pieces
-	LevelWholeSend   = 4 // a send evicts older messages only if its own message is stored
+	levelAccess      = 4 // a mail group records who has sent and read the messages of audited mailboxes
+	levelAddresses   = 4 // principals can be tied to IP address ranges
+	levelAges        = 4 // a parked message records since when it waits, and whether a receiver returned it
+	levelBackupNotes = 4 // the backups row records damage, the recovery kit and the tasks left by a restore
+	levelBlame       = 4 // an expired lease counts as a failure only for a message that was kept apart
+	levelClientCerts = 4 // the control group keeps the certificates that clients connect with
+	levelDeadExpiry  = 4 // a returned message is dead-lettered when it expires, unless its sender set the TTL
+	levelForget      = 4 // the metadata of a principal can be listed and erased
+	levelKeep        = 4 // a mailbox can retain acknowledged messages
+	levelKeysLast    = 4 // a mailbox records when its keys expire, and its owner can extend them
+	levelLabels      = 4 // a mailbox can have labels
+	levelLayout      = 4 // the control group lists the nodes, so that they can join and leave
+	levelOrder       = 4 // a mailbox can be strictly ordered, and a lease can have several messages of an ordering key
+	levelLastError   = 4 // a parked message has the error with which a receiver last returned it
+	levelPeople      = 4 // people have accounts, and get their certificates from an issuer
+	levelPurge       = 4 // messages can be deleted by state
+	levelQuotas      = 4 // owners can have storage quotas
+	levelReceipts    = 4 // a group has an outbox of receipts, and a mailbox can accept the cluster's own
+	levelRequeueTTL  = 4 // a requeued message is retained at least until its sealed expiry time
+	levelRules       = 4 // a message can have an ordering key or a priority, and can ask for a receipt
+	levelSetTime     = 4 // a large clock jump is held until it is confirmed, and time can be set back
+	levelStatements  = 4 // the control group stores what organisations have signed, and a grant can be for OwnName
+	levelUploads     = 4 // unfinished uploads can be discarded, and idle ones are evicted to free capacity
+	levelWholeImport = 4 // an import drops no message, shortens no TTL, and stores no message without its pieces
+	levelWholeSend   = 4 // a send evicts older messages only if its own message is stored
 
-	LevelAdmission    = 5 // receipts and imports follow the rules of sends, and room is made under a quota
-	LevelHeldRenewals = 5 // a renewal records whether its holder has it, and operators fetch theirs
-	LevelInvitations  = 5 // an open invitation ends when whoever has made it loses access
-	LevelLeaseExpiry  = 5 // a mailbox can count every expired lease as a failure
-	LevelLostVoters   = 5 // the layout records how many voters the groups had before a node was removed
-	LevelOrderGaps    = 5 // a message that expires behind a held one is dead-lettered, and gaps in a key are reported
-	LevelPastSenders  = 5 // the statements about a sender stay for as long as its messages can
-	LevelRestore      = 5 // backups have the nodes and can go on without a group, and the ledger has audit settings
-	LevelRetainedGaps = 5 // a mailbox records every message that a replay would miss
-	LevelSQSRules     = 5 // requests can select the delivery and deduplication rules of Amazon SQS
-	LevelWithdrawals  = 5 // the withdrawal of a title is recorded, and new statements are audited
+	levelAdmission    = 5 // receipts and imports follow the rules of sends, and room is made under a quota
+	levelHeldRenewals = 5 // a renewal records whether its holder has it, and operators fetch theirs
+	levelInvitations  = 5 // an open invitation ends when whoever has made it loses access
+	levelLeaseExpiry  = 5 // a mailbox can count every expired lease as a failure
+	levelLostVoters   = 5 // the layout records how many voters the groups had before a node was removed
+	levelOrderGaps    = 5 // a message that expires behind a held one is dead-lettered, and gaps in a key are reported
+	levelRestore      = 5 // backups have the nodes and can go on without a group, and the ledger has audit settings
+	levelRetainedGaps = 5 // a mailbox records every message that a replay would miss
+	levelSQSRules     = 5 // requests can select the delivery and deduplication rules of Amazon SQS
+	levelWithdrawals  = 5 // the withdrawal of a title is recorded, and new statements are audited
 
-	LevelBoundedHolds = 6 // after a gap, a key skips the dead letters that no receiver has seen
-	LevelExactBackups = 6 // a backup captures all groups at one instant, and the backups row says whether it did
-	LevelFewPoints    = 6 // groups forget the backup points before that of the newest backup
-	LevelGrace        = 6 // a lease outlasts an outage of its group
-	LevelKeptKeyrings = 6 // the keyring row also has the keyrings of identities that were replaced
+	levelBoundedHolds = 6 // after a gap, a key skips the dead letters that no receiver has seen
+	levelExactBackups = 6 // a backup captures all groups at one instant, and the backups row says whether it did
+	levelFewPoints    = 6 // groups forget the backup points before that of the newest backup
+	levelGrace        = 6 // a lease outlasts an outage of its group
 	LevelLedgerReplay = 6 // after a recovery, the cluster applies what it lacks of the ledger at the destination
-	LevelLeaderZone   = 6 // the layout can name a zone whose nodes should lead the groups
-	LevelOneIsolator  = 6 // a mailbox leases suspects to one isolating receiver at a time
-	LevelOmissions    = 6 // the control group lists the ledger entries that a restore has omitted
-	LevelPastTitles   = 6 // a withdrawn title stays as a past statement
-	LevelProlong      = 6 // a longer TTL can be applied to waiting messages
-	LevelQuorumReads  = 6 // all nodes tell each other when the mailboxes of their groups have last changed
-	LevelRedeliveries = 6 // a lease that its holder has lost counts as an attempt of all its messages
-	LevelReservations = 6 // a lease can take the replies that are reserved for its receiver
-	LevelRevocations  = 6 // a key can be revoked for good
-	LevelSpill        = 6 // a mailbox can have more leased messages than it keeps in memory
+	levelLeaderZone   = 6 // the layout can name a zone whose nodes should lead the groups
+	levelOneIsolator  = 6 // a mailbox leases suspects to one isolating receiver at a time
+	levelProlong      = 6 // a longer TTL can be applied to waiting messages
+	levelRedeliveries = 6 // a lease that its holder has lost counts as an attempt of all its messages
+	levelReservations = 6 // a lease can take the replies that are reserved for its receiver
+	levelRevocations  = 6 // a key can be revoked for good
+	levelSpill        = 6 // a mailbox can have more leased messages than it keeps in memory
 
 	LevelBackupFindings = 7 // the backups row has the newest drill, newer backups and the origin of a restore
-	LevelRetryNow       = 7 // the delay of a retry can be ended
-	LevelSkipAttempted  = 7 // after a gap, a key also skips the expired dead letters that have had an attempt
+	levelRetryNow       = 7 // the delay of a retry can be ended
+	levelSkipAttempted  = 7 // after a gap, a key also skips the expired dead letters that have had an attempt
 )
 
 // ErrLevel means that the group was raised to a feature level that this build does not support. The node would reject

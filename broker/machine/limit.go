@@ -19,7 +19,7 @@ const (
 	MaxFailureLimit = schema.MaxFailures
 	// MaxInFlight is how many messages of one mailbox may be leased at a time.
 	MaxInFlight = schema.MaxInFlight
-	// MaxResident is how many of them have their leases in memory, and how many one command leases. Below LevelSpill,
+	// MaxResident is how many of them have their leases in memory, and how many one command leases. Below levelSpill,
 	// no others can be leased.
 	MaxResident = 10_000
 	// leaseReserve is how far retakes may exceed the limit of leased messages, so that a mailbox at that limit can

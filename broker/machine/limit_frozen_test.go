@@ -85,8 +85,8 @@ func TestReleasedLimitsAreFrozen(t *testing.T) {
 
 func TestSettingsHaveSupportedLevels(t *testing.T) {
 	for _, s := range schema.Settings {
-		if _, highest := s.Bounds(); s.Level < LevelSettings || s.LevelFor(highest) > Level {
-			t.Errorf("the level of %s must be from %d to %d", s.Name, LevelSettings, Level)
+		if _, highest := s.Bounds(); s.Level < levelSettings || s.LevelFor(highest) > Level {
+			t.Errorf("the level of %s must be from %d to %d", s.Name, levelSettings, Level)
 		}
 	}
 }

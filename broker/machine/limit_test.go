@@ -50,7 +50,7 @@ func (b *limitBox) lease(n uint32) *Lease {
 	}
 }
 
-// Below LevelSpill, at most MaxResident messages are leased. An ack that makes room wakes the receivers.
+// Below levelSpill, at most MaxResident messages are leased. An ack that makes room wakes the receivers.
 func TestInFlightLimit(t *testing.T) {
 	b := newLimitBox(t)
 	b.run(b.send(MaxResident+500, 1, 60))

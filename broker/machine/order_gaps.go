@@ -30,7 +30,7 @@ func (mb *mailbox) hasPlace(p *page, span storage.Span) bool {
 
 // noteRemoved records a gap if the cluster is about to remove unacknowledged messages whose key has others.
 func (mb *mailbox) noteRemoved(rows mailboxRows, p *page, span storage.Span) {
-	if rows.level >= LevelOrderGaps && mb.hasPlace(p, span) && !mb.isAloneInKey(rows, p) {
+	if rows.level >= levelOrderGaps && mb.hasPlace(p, span) && !mb.isAloneInKey(rows, p) {
 		mb.recordGap(rows, p, span)
 	}
 }
@@ -38,7 +38,7 @@ func (mb *mailbox) noteRemoved(rows mailboxRows, p *page, span storage.Span) {
 // noteDisplaced is called before messages are dropped to make room for one with the given rules, which may be nil.
 // That message has no place in its key yet, so noteRemoved does not see that it follows.
 func (mb *mailbox) noteDisplaced(rows mailboxRows, p *page, span storage.Span, by *storage.Rules) {
-	if rows.level < LevelOrderGaps || !mb.hasPlace(p, span) || !mb.isAloneInKey(rows, p) {
+	if rows.level < levelOrderGaps || !mb.hasPlace(p, span) || !mb.isAloneInKey(rows, p) {
 		return
 	}
 	if mb.settings.strict || by != nil && by.Ordered && by.Key == p.parked.rules.Key {
@@ -75,7 +75,7 @@ func (p *page) orderRules() *storage.Rules {
 // stalled the key, it records that the stall ends now. If a message was marked as following a gap and leaves neither
 // acknowledged nor skipped, it adds a gap there, so that the next message of the key gets the mark.
 func (mb *mailbox) noteLeaving(rows mailboxRows, p *page, span storage.Span, acked bool) {
-	if rows.level < LevelOrderGaps {
+	if rows.level < levelOrderGaps {
 		return
 	}
 	m := p.parked
@@ -227,7 +227,7 @@ func (mb *mailbox) endStall(rows mailboxRows, m *parkedMessage) {
 func (mb *mailbox) stalledUntil(rows mailboxRows, rules *storage.Rules, seq uint64) (minutes uint64) {
 	stalled := false
 	switch {
-	case rows.level < LevelOrderGaps:
+	case rows.level < levelOrderGaps:
 	case mb.settings.strict:
 		minutes = mb.features.Order.StrictStalledUntil
 		mb.walkStrictOrder(rows, 1, func(p *page, first storage.Span) bool {
@@ -261,9 +261,9 @@ func expiredInStall(a *storage.Address, stalledUntil uint64) bool {
 	return stalledUntil != 0 && uint64(a.NotAfterMinutes) <= stalledUntil && !a.SenderTTL
 }
 
-// countDead updates the number of dead letters in a queue. Those from below LevelOrderGaps were never counted.
+// countDead updates the number of dead letters in a queue. Those from below levelOrderGaps were never counted.
 func (order *ordering) countDead(rows mailboxRows, q *keyQueue, was, is bool) {
-	if was == is || rows.level < LevelOrderGaps {
+	if was == is || rows.level < levelOrderGaps {
 		return
 	}
 	if is {

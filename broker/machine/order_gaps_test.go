@@ -123,7 +123,7 @@ func TestOrderHasNoSilentGaps(t *testing.T) {
 		"imported twice":        {steps{importGap, sendMore, drain, importGap, sendMore}, "3 4", "3 4"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			for level, want := range map[uint8]string{LevelOrderGaps - 1: x.before, LevelOrderGaps: x.want} {
+			for level, want := range map[uint8]string{levelOrderGaps - 1: x.before, levelOrderGaps: x.want} {
 				for key, order := range map[string]uint64{"k": OrderByKey, " ": OrderStrict, "s": OrderStrict} {
 					b := gapBox{newLimitBox(t), key}
 					b.run(&Raise{level})
@@ -156,9 +156,9 @@ func TestLeaseExpiryCanCountAsFailure(t *testing.T) {
 	for _, blame := range []storage.Blame{storage.BlameShared, storage.BlameNone} {
 		for value, want := range map[uint64]int{0: 1, LeaseExpiryFailure: 0} {
 			b := newLimitBox(t)
-			b.run(&Raise{LevelLeaseExpiry - 1})
+			b.run(&Raise{levelLeaseExpiry - 1})
 			mustEqual(t, "below its level", b.setOne(SettingLeaseExpiry, value).Code, CodeUnsupported)
-			b.run(&Raise{LevelLeaseExpiry})
+			b.run(&Raise{levelLeaseExpiry})
 			b.setOne(SettingLeaseExpiry, value)
 			b.setOne(SettingFailures, 1)
 			c := b.lease(1)

@@ -38,7 +38,7 @@ func (op *leasing) pickOrdered() {
 func (op *leasing) expireSpan(p *page, span storage.Span) {
 	mb, dead := op.mailbox, op.mailbox.counts.dead
 	mb.expireSpan(op.rows, p, span)
-	if mb.counts.dead > dead && mb.settings.strict && !mb.settings.passDead && op.rows.level >= LevelOrderGaps {
+	if mb.counts.dead > dead && mb.settings.strict && !mb.settings.passDead && op.rows.level >= levelOrderGaps {
 		op.full = true
 	}
 }

@@ -14,17 +14,17 @@ import (
 // ones. It also keeps the mark, which warns the receiver if it is requeued, and lets an import skip it again.
 
 // isSkippable reports whether a message is an unseen dead letter that follows a gap, and is not skipped yet. From
-// LevelSkipAttempted on, an attempt does not make it seen, because a lost lease counts one for prefetched messages too.
+// levelSkipAttempted on, an attempt does not make it seen, because a lost lease counts one for prefetched messages too.
 func (m *parkedMessage) isSkippable(level uint8) bool {
 	s := m.span()
 	return m.afterGap && !m.skipped && s.State == storage.SpanDead && s.Reason == storage.DeadExpired &&
-		(s.Attempts == 0 || level >= LevelSkipAttempted)
+		(s.Attempts == 0 || level >= levelSkipAttempted)
 }
 
 // noteSkippable lets skipUnseen examine a message that may have become the first of its key, or has got a mark. m may
 // be nil.
 func (mb *mailbox) noteSkippable(rows mailboxRows, m *parkedMessage) {
-	if m != nil && m.isSkippable(rows.level) && rows.level >= LevelBoundedHolds && !mb.settings.passDead {
+	if m != nil && m.isSkippable(rows.level) && rows.level >= levelBoundedHolds && !mb.settings.passDead {
 		mb.order.skippable = append(mb.order.skippable, m.seq())
 	}
 }

@@ -128,7 +128,7 @@ func (mb *mailbox) findStrictFront(rows mailboxRows) {
 		})
 	}
 	if counts := &mb.features.Order; counts.StrictDead != dead || counts.StrictDelayed != delayed {
-		if counts.StrictDead != 0 && mb.settings.strict && rows.level >= LevelOrderGaps {
+		if counts.StrictDead != 0 && mb.settings.strict && rows.level >= levelOrderGaps {
 			mb.endStall(rows, nil)
 		}
 		counts.StrictDead = dead

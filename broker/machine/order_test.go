@@ -164,7 +164,7 @@ func TestDeletingADeadLetterDoesNotRestartTheStrictSearch(t *testing.T) {
 
 func TestOrderIsRejectedBelowItsLevel(t *testing.T) {
 	b := newLimitBox(t)
-	b.run(&Raise{LevelOrder - 1})
+	b.run(&Raise{levelOrder - 1})
 	lease := b.lease(1)
 	lease.PerKey = 2
 	create := &CreateWithKeys{Principal: "ada", Items: []MailboxWithKeys{{

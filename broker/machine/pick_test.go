@@ -131,7 +131,7 @@ func TestPriorityBlame(t *testing.T) {
 // Below level 4, a command with rules has no effect at all, as on a replica that does not know rules.
 func TestRulesNeedTheirLevel(t *testing.T) {
 	b := newLimitBox(t)
-	b.run(&Raise{LevelRules - 1})
+	b.run(&Raise{levelRules - 1})
 	plain, urgent := b.send(1, 1, 60), b.send(1, 1, 60)
 	rules := &storage.Rules{Priority: storage.PriorityUrgent}
 	urgent.Items[0].Rules = rules
@@ -150,7 +150,7 @@ func TestRulesNeedTheirLevel(t *testing.T) {
 
 // prioritize gives the items of some sends priorities, and seldom does so before the group's level allows it.
 func (g *generator) prioritize(c *Send) {
-	if g.IntN(4) > 0 || len(g.twin.raised)+1 < LevelRules && g.IntN(10) > 0 {
+	if g.IntN(4) > 0 || len(g.twin.raised)+1 < levelRules && g.IntN(10) > 0 {
 		return
 	}
 	usual := g.IntN(4)

@@ -10,9 +10,9 @@ import (
 )
 
 // A poison message crashes its receiver, so the leases of healthy messages expire together with its own. From
-// LevelBlame on, an expired lease therefore counts as a crash, and a message with several crashes is a suspect. A
+// levelBlame on, an expired lease therefore counts as a crash, and a message with several crashes is a suspect. A
 // receiver that isolates suspects reports when it handles one alone, and only that lease counts as a failure. Its
-// other handlers wait meanwhile, so from LevelOneIsolator on, only one such receiver holds suspects at a time.
+// other handlers wait meanwhile, so from levelOneIsolator on, only one such receiver holds suspects at a time.
 //
 // For all other receivers (storage.BlameShared), the mailbox keeps suspects apart itself. All suspects that it leases
 // at one time are in the same stage:
@@ -119,7 +119,7 @@ func (s *leasedSuspects) add(stage Stage, span storage.Span) {
 // none can.
 func (op *leasing) admitSuspects(span storage.Span) (part storage.Span, ok bool) {
 	mb, s := op.mailbox, &op.suspects
-	if span.Crashes >= SuspectCrashes && op.lease.Blame == storage.BlameNone && op.rows.level >= LevelOneIsolator {
+	if span.Crashes >= SuspectCrashes && op.lease.Blame == storage.BlameNone && op.rows.level >= levelOneIsolator {
 		return span, !op.hasOtherIsolator()
 	}
 	stage := mb.stageOf(&span)
@@ -173,7 +173,7 @@ func (op *leasing) postponeSuspect(p *page, span storage.Span) {
 
 // A receiver that says how many messages it handles at once is taken to handle the oldest ones that it holds. When it
 // crashes, only these are blamed. It may hold messages under several leases, which run out one after the other. From
-// LevelRedeliveries on, the others count an attempt too, because a receiver that is cut off continues with them.
+// levelRedeliveries on, the others count an attempt too, because a receiver that is cut off continues with them.
 //
 // Under storage.BlameUnknown, all that are blamed have failed. The top of this file describes the other leases.
 
@@ -200,7 +200,7 @@ func (mb *mailbox) blameOf(l *storage.PageLease) storage.Blame {
 // countsEveryAttempt reports whether the loss of a lease counts as an attempt of all its messages. A principal that may
 // not settle messages has leases with storage.BlameUnknown. It must not be able to use up an SQS queue's receive count.
 func (t *transaction) countsEveryAttempt(l *storage.PageLease) bool {
-	return t.level >= LevelRedeliveries && l.Blame != storage.BlameUnknown
+	return t.level >= levelRedeliveries && l.Blame != storage.BlameUnknown
 }
 
 // blameSpan returns messages whose lease has expired to the mailbox, and counts a failure or a crash according to the
@@ -210,7 +210,7 @@ func (l *lostReceivers) blameSpan(mb *mailbox, rows mailboxRows, o *Outcome, p *
 		// Without this, a search for the receiver's messages would read and change a second copy.
 		mb.parked.markChanged(rows, p.parked)
 	}
-	if rows.level >= LevelBlame {
+	if rows.level >= levelBlame {
 		l.forgetWorkOrder(mb, rows, p.Leases[span.Ref])
 	}
 	back := func(part storage.Span, how settlement) {

@@ -118,7 +118,7 @@ func TestMailboxThatNeverGivesUpLeasesSuspectsTogether(t *testing.T) {
 }
 
 func TestOneIsolatingReceiverHoldsSuspects(t *testing.T) {
-	for level, want := range map[uint8]uint64{LevelOneIsolator - 1: 3, LevelOneIsolator: 4} {
+	for level, want := range map[uint8]uint64{levelOneIsolator - 1: 3, levelOneIsolator: 4} {
 		b := newLimitBox(t)
 		b.run(&Raise{level})
 		b.run(b.send(4, 1, longTTL))

@@ -38,7 +38,7 @@ func (t *twin) prolong(b *twinBox, c *Prolong, o *Outcome) {
 
 func TestProlongChangesOnlyWaitingMessages(t *testing.T) {
 	b := gapBox{newLimitBox(t), " "}
-	b.run(&Raise{LevelProlong - 1})
+	b.run(&Raise{levelProlong - 1})
 	b.setOne(SettingLife, 20*minuteMillis)
 	b.setOne(SettingKeep, 500*minuteMillis)
 	b.setOne(SettingDeadKeep, 30*minuteMillis)
@@ -65,7 +65,7 @@ func TestProlongChangesOnlyWaitingMessages(t *testing.T) {
 	want := stored()
 	b.log.now += 2 * minuteMillis
 	mustEqual(t, "below its level", b.run(c)[0].Code, CodeUnsupported)
-	b.run(&Raise{LevelProlong})
+	b.run(&Raise{levelProlong})
 	b.setOne(SettingLife, 5*minuteMillis)
 	b.run(c)
 	b.setOne(SettingLife, 100*minuteMillis)

@@ -67,7 +67,7 @@ type Quotas map[string]uint64
 func (q Quotas) Of(owner string) uint64 { return cmp.Or(q[owner], q[EveryOwner]) }
 
 // QuotaTerms are the conditions that the owner's storage quota sets for a [SendItem]. A quota spans groups, so the
-// leader works them out and passes them in an option. Below LevelAdmission the option is ignored.
+// leader works them out and passes them in an option. Below levelAdmission the option is ignored.
 type QuotaTerms struct {
 	// Quota is the whole quota. An upload that would exceed it can never be finished, and is deleted.
 	Quota uint64

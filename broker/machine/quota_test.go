@@ -26,11 +26,11 @@ func (b *limitBox) answers(c command, code Code, ready, retained uint64) {
 }
 
 func TestOnlyRetainedMessagesGiveWayToAQuota(t *testing.T) {
-	b := newPiecesBoxAt(t, LevelAdmission-1, dropOldest, keepFor(60))
+	b := newPiecesBoxAt(t, levelAdmission-1, dropOldest, keepFor(60))
 	b.run(b.send(3, 1, 600))
 	b.consume(3)
 	b.answers(underQuota(b.send(1, 1, 600), 3, 3), CodeOK, 1, 3)
-	b.run(&Raise{LevelAdmission})
+	b.run(&Raise{levelAdmission})
 	one := underQuota(b.send(1, 1, 600), 3, 4)
 	b.answers(one, CodeOK, 2, 2)
 	b.answers(one, CodeOK, 2, 2) // A duplicate removes nothing, and neither does a refused send.
@@ -41,21 +41,21 @@ func TestOnlyRetainedMessagesGiveWayToAQuota(t *testing.T) {
 }
 
 func TestUploadAboveTheWholeQuotaIsDeleted(t *testing.T) {
-	b := newPiecesBoxAt(t, LevelAdmission-1)
+	b := newPiecesBoxAt(t, levelAdmission-1)
 	b.leaves(underQuota(b.upload(1, "abc", 0), 2, 0), CodeOK, 3)
-	b.run(&Raise{LevelAdmission})
+	b.run(&Raise{levelAdmission})
 	b.leaves(underQuota(b.upload(2, "ab", 0), 2, 0), CodeOK, 5)
 	b.leaves(underQuota(b.upload(2, "abc", 2), 2, 0), CodeTooLarge, 3)
 }
 
 func TestImportLeavesRetainedMessagesAlone(t *testing.T) {
 	for _, limit := range []storage.Setting{{Number: SettingMaxMessages, Value: 2}, roomFor(2)} {
-		b := newPiecesBoxAt(t, LevelAdmission-1, limit, keepFor(60))
+		b := newPiecesBoxAt(t, levelAdmission-1, limit, keepFor(60))
 		retained := b.importOf(b.send(2, 1, 60), 1)
 		retained.Items[0].AckedMinutes, retained.Items[1].AckedMinutes = minutes(testNow), minutes(testNow)
 		b.answers(retained, CodeOK, 0, 2)
 		b.answers(b.importOf(b.send(1, 1, 60), 3), CodeOK, 1, 1)
-		b.run(&Raise{LevelAdmission})
+		b.run(&Raise{levelAdmission})
 		b.answers(b.importOf(b.send(1, 1, 60), 4), CodeFull, 1, 1)
 	}
 }

@@ -412,7 +412,7 @@ func (g *generator) lease() command {
 	if g.IntN(3) == 0 {
 		c.Workers = uint16(1 + g.IntN(20))
 	}
-	if len(g.twin.raised)+1 >= LevelBlame {
+	if len(g.twin.raised)+1 >= levelBlame {
 		c.Blame = storage.Blame(g.IntN(3))
 	}
 	return c
@@ -476,7 +476,7 @@ func (g *generator) entry(more bool) (Entry, []Outcome) {
 	} else {
 		for range 1 + g.IntN(3) {
 			c := g.command()
-			if extend, ok := c.(*Extend); ok && len(g.twin.raised)+1 >= LevelBlame {
+			if extend, ok := c.(*Extend); ok && len(g.twin.raised)+1 >= levelBlame {
 				extend.Alone = g.IntN(2) == 0
 			}
 			if d, ok := c.(*MailboxDelete); ok && g.IntN(2) == 0 { // of a mailbox whose last messages have just gone

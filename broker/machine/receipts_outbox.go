@@ -340,7 +340,7 @@ func (c *ReceiptsSweep) decode(r *codec.Reader, _ *names) { c.Number = r.Uvarint
 // recordOwedReceipts deletes the receipt cursors of a mailbox that is being deleted, and records that its messages need
 // a [ReceiptsSweep].
 func (m *Mail) recordOwedReceipts(mb *mailbox, rows mailboxRows) {
-	if m.level < LevelReceipts {
+	if m.level < levelReceipts {
 		return
 	}
 	if len(rows.receiptsTaken().Groups) > 0 {

@@ -175,7 +175,7 @@ func (s *sending) takeReceipt(c *ReceiptsPut, it *ReceiptItem, taken *storage.Re
 		taken.LateSeq = mb.queue.next
 	}
 	ttl := mb.settings.maxTTLMillis
-	if rows.level < LevelAdmission {
+	if rows.level < levelAdmission {
 		ttl = MaxTimeToLiveMillis
 	}
 	latest := uint32((rows.now + ttl + clockSlackMillis) / minuteMillis)

@@ -8,7 +8,7 @@ import (
 
 func TestReceiptsGetTheTTLOfTheirMailboxFromItsLevel(t *testing.T) {
 	const ttl = 200 * dayMillis
-	for level, want := range map[uint8]int64{LevelAdmission - 1: MaxTimeToLiveMillis, LevelAdmission: ttl} {
+	for level, want := range map[uint8]int64{levelAdmission - 1: MaxTimeToLiveMillis, levelAdmission: ttl} {
 		p := &postOffice{t: t, m: newMail(t), log: testLog{now: testNow}}
 		p.run(&Raise{level})
 		long := setOne(0, SettingLife, ttl)

@@ -436,7 +436,7 @@ func TestLateReceiptKeepsItsSessionHeader(t *testing.T) {
 
 func TestReceiptsNeedTheirLevel(t *testing.T) {
 	p := &postOffice{t: t, m: newMail(t), log: testLog{now: testNow}}
-	p.run(createBox(0), &Raise{LevelReceipts - 1})
+	p.run(createBox(0), &Raise{levelReceipts - 1})
 	for _, c := range []command{
 		setOne(0, SettingOpens, OpensReceipts), p.send(0, 0, 1, 60), p.signed(0, 1, 0, 1, SessionItem{}),
 		&ReceiptsDrop{receiptTarget(0), 1}, &ReceiptsSweep{1},

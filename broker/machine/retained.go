@@ -51,7 +51,7 @@ func (mb *mailbox) retainSpan(rows mailboxRows, p *page, span storage.Span, acke
 	var b *retainedBlock
 	for i, a := range p.addressesOf(first, p.seq(span.Last)) {
 		m := storage.Retained{Seq: first + uint64(i), Address: a, AckedMinutes: ackedMinutes}
-		if rows.level < LevelRetainedGaps {
+		if rows.level < levelRetainedGaps {
 			m.Address.NotAfterMinutes = min(a.NotAfterMinutes, minutesUp(a.StoredMillis+mb.settings.maxTTLMillis))
 		}
 		// A requeued dead letter can be delivered after its sealed expiry time, but is not retained after it.
@@ -59,7 +59,7 @@ func (mb *mailbox) retainSpan(rows mailboxRows, p *page, span storage.Span, acke
 			m.Address.NotAfterMinutes = min(m.Address.NotAfterMinutes, p.parked.sealedMinutes)
 		}
 		if t.Ended(&m) {
-			if rows.level >= LevelRetainedGaps {
+			if rows.level >= levelRetainedGaps {
 				mb.noteTrimmed(rows, &m)
 			}
 			continue
@@ -166,7 +166,7 @@ func (mb *mailbox) noteTrimmed(rows mailboxRows, m *storage.Retained) {
 func (mb *mailbox) trimUnread(rows mailboxRows, p *page, span storage.Span) {
 	dead := span.State == storage.SpanDead
 	mb.queue.readAddresses(rows, p)
-	if rows.err != nil || dead && rows.level < LevelRetainedGaps ||
+	if rows.err != nil || dead && rows.level < levelRetainedGaps ||
 		span.State == storage.SpanPiece {
 		return
 	}

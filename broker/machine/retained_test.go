@@ -191,7 +191,7 @@ func TestReaderOfALogWithoutAConsumerLearnsWhatItMissed(t *testing.T) {
 }
 
 func TestRetentionNeedsItsLevel(t *testing.T) {
-	b := newPiecesBoxAt(t, LevelKeep-1, storage.Setting{Number: SettingPause})
+	b := newPiecesBoxAt(t, levelKeep-1, storage.Setting{Number: SettingPause})
 	set := &MailboxSet{Principal: "ada", Mailbox: boxID(1), Settings: []storage.Setting{keepFor(1)}}
 	retained := b.importOf(b.send(1, 1, 60), 1)
 	retained.Items[0].AckedMinutes = minutes(testNow)
@@ -221,7 +221,7 @@ func TestRequeuedMessageIsNotRetainedBeyondItsSealedExpiry(t *testing.T) {
 
 func TestLowerTTLDoesNotShortenRetention(t *testing.T) {
 	const day = 24 * 60
-	for level, want := range map[uint8][]uint64{LevelRetainedGaps - 1: nil, LevelRetainedGaps: {1}} {
+	for level, want := range map[uint8][]uint64{levelRetainedGaps - 1: nil, levelRetainedGaps: {1}} {
 		b := newKeepBoxAt(t, level, keepFor(100*day))
 		long := []storage.Setting{{Number: SettingLife, Value: 100 * dayMillis}}
 		b.run(&MailboxSet{Principal: "ada", Mailbox: boxID(1), Settings: long, SignedTTL: []byte{1}})
@@ -234,7 +234,7 @@ func TestLowerTTLDoesNotShortenRetention(t *testing.T) {
 }
 
 func TestRetentionRecordsTheGapsOfDeadLetters(t *testing.T) {
-	for level, want := range map[uint8][2]uint64{LevelRetainedGaps - 1: {1, 1}, LevelRetainedGaps: {2, 3}} {
+	for level, want := range map[uint8][2]uint64{levelRetainedGaps - 1: {1, 1}, levelRetainedGaps: {2, 3}} {
 		b := newKeepBoxAt(t, level, keepFor(1_000))
 		b.run(b.send(2, 1, 100))
 		lease := b.run(b.lease(2))[0].Lease

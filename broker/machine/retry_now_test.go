@@ -4,7 +4,7 @@ import "testing"
 
 func TestRetryNowEndsOnlyTheDelaysOfReceivers(t *testing.T) {
 	b := newLimitBox(t)
-	b.run(&Raise{LevelRetryNow - 1})
+	b.run(&Raise{levelRetryNow - 1})
 	c, scheduled := b.lease(5), b.send(1, 1, 600)
 	scheduled.Items[0].DueMillis = b.log.now + minuteMillis
 	b.run(b.send(5, 1, 600), c, scheduled)
@@ -13,7 +13,7 @@ func TestRetryNowEndsOnlyTheDelaysOfReceivers(t *testing.T) {
 	}
 	retry := &RetryNow{"ada", boxID(1), []SeqRange{{1, 7}}}
 	mustEqual(t, "below its level", b.run(retry)[0].Code, CodeUnsupported)
-	b.run(&Raise{LevelRetryNow})
+	b.run(&Raise{levelRetryNow})
 	o := b.run(retry)[0]
 	mustEqual(t, "the outcome", []any{o.Codes, o.Wake}, []any{[]CodeRun{{3, CodeOK}, {4, CodeNotFound}}, true})
 	var counters [][2]uint32
@@ -24,7 +24,7 @@ func TestRetryNowEndsOnlyTheDelaysOfReceivers(t *testing.T) {
 }
 
 func TestRetryNowFreesAKey(t *testing.T) {
-	inEachOrder(t, LevelRetryNow, func(b gapBox) {
+	inEachOrder(t, levelRetryNow, func(b gapBox) {
 		b.store(500, 500)
 		c := b.lease(1)
 		b.run(c, &Nack{"ada", boxID(1), c.Lease, NackReject, minuteMillis, everyMessage})

@@ -84,7 +84,7 @@ const (
 	itemOptions = 1 << 1
 	itemDue     = 1 << 2 // only in a KindSendWithRules
 	itemLink    = 1 << 3 // likewise
-	itemRules   = 1 << 4 // likewise, and only from LevelRules on
+	itemRules   = 1 << 4 // likewise, and only from levelRules on
 )
 
 func (c *Send) kind() Kind {
@@ -290,7 +290,7 @@ func (it *SendItem) decode(r *codec.Reader, c *Send, whole int) {
 }
 
 // optionSenderTTL has no value, and the lowest tag that an option can have. It says that the sender chose the TTL.
-// Below LevelDeadExpiry it is ignored, like every option that is not critical.
+// Below levelDeadExpiry it is ignored, like every option that is not critical.
 const optionSenderTTL = 0
 
 // SenderTTLOptions are the Options of a [SendItem] whose sender chose its TTL. They must not be changed.
@@ -354,7 +354,7 @@ func readRules(r *codec.Reader, link *Link) *storage.Rules {
 // supportsSend reports whether the group's feature level allows the items of a send. If it does not, the whole command
 // is rejected, as it is by replicas that do not know rules.
 func (m *Mail) supportsSend(c *Send, o *Outcome) bool {
-	if !c.withRules || m.level >= LevelRules {
+	if !c.withRules || m.level >= levelRules {
 		return true
 	}
 	for i := range c.Items {

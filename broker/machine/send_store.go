@@ -161,7 +161,7 @@ func (s *sending) admitMessage(it *SendItem) Code {
 		return CodeProducerWindow
 	}
 	room := claim{size: uint64(it.Record.Length), rules: it.Rules}
-	if len(it.Options) > 0 && s.rows.level >= LevelAdmission {
+	if len(it.Options) > 0 && s.rows.level >= levelAdmission {
 		room.quota = readQuotaTerms(it.Options)
 	}
 	if it.Link != nil {
@@ -225,7 +225,7 @@ func (s *sending) addMessage(it *SendItem) (seq uint64) {
 		Index: s.rows.index, Term: s.rows.term, StoredMillis: s.rows.now,
 		Offset: s.rows.offset + it.Record.Offset, Length: it.Record.Length,
 		Epoch: it.Epoch, NotAfterMinutes: s.notAfter(it), Digest: it.Digest, Shared: s.command.shared,
-		SenderTTL: len(it.Options) > 0 && s.rows.level >= LevelDeadExpiry && it.Options[0] == optionSenderTTL,
+		SenderTTL: len(it.Options) > 0 && s.rows.level >= levelDeadExpiry && it.Options[0] == optionSenderTTL,
 	})
 	if it.Rules != nil {
 		to := storage.Span{State: storage.SpanReturned}

@@ -130,7 +130,7 @@ func (s *sessions) put(rows mailboxRows, sender [16]byte, item *SessionItem, nex
 	if rows.err != nil {
 		return CodeSessionUnknown
 	}
-	if rows.level >= LevelHeadersByNeed {
+	if rows.level >= levelHeadersByNeed {
 		rows.keepHeader(sender, item, next)
 		s.cacheSession(item.ID, session{undated, sender, item.NotAfterMinutes})
 		return CodeOK
@@ -368,7 +368,7 @@ func (mb *mailbox) needsHeader(rows mailboxRows, use *storage.HeaderUse) bool {
 		use.Last = mb.queue.next - 1
 	}
 	use.Last = max(use.Last, mb.row.Imported.Last) // an import may go on long after a session is over
-	if rows.level >= LevelReceipts {
+	if rows.level >= levelReceipts {
 		use.Last = max(use.Last, rows.receiptsTaken().LateSeq) // and so may the storing of receipts
 	}
 	inQueue := mb.queue.head < mb.queue.next && mb.queue.head <= use.Last && use.First <= use.Last
@@ -376,12 +376,12 @@ func (mb *mailbox) needsHeader(rows mailboxRows, use *storage.HeaderUse) bool {
 		mb.counts.parked.Any() && len(mb.parked.listBetween(rows, use.First, use.Last, 1)) > 0
 }
 
-// dropSessionDays deletes the days of session headers that are over. From LevelHeadersByNeed on, it first keeps those
+// dropSessionDays deletes the days of session headers that are over. From levelHeadersByNeed on, it first keeps those
 // that a message still needs, as if they had been put now: a dead message may outlive the day of its header. It reports
 // whether it has dealt with all of them. Otherwise it stops after budget of them.
 func (m *Mail) dropSessionDays(budget int) bool {
 	days := uint32(storage.SessionDays)
-	if m.level >= LevelHeadersByNeed {
+	if m.level >= levelHeadersByNeed {
 		days-- // readers find the headers in both places while they move
 	}
 	today := storage.SessionDay(m.confirmedMillis())
@@ -389,7 +389,7 @@ func (m *Mail) dropSessionDays(budget int) bool {
 	if over <= m.group.SessionDay {
 		return true
 	}
-	if m.level >= LevelHeadersByNeed && !m.keepNeededHeaders(over, budget) {
+	if m.level >= levelHeadersByNeed && !m.keepNeededHeaders(over, budget) {
 		return false
 	}
 	m.batch.DropSessions(m.group.SessionDay, over)

@@ -22,7 +22,7 @@ var settingBounds = func() (all [maxSetting + 1]struct{ min, max, byDefault uint
 
 // SettingsLevel returns the feature level that a command with these settings requires, even to restore a default.
 func SettingsLevel(settings []storage.Setting) uint8 {
-	level := uint8(LevelSettings)
+	level := uint8(levelSettings)
 	for _, s := range settings {
 		if declared, ok := schema.ByNumber(s.Number); ok {
 			level = max(level, declared.LevelFor(s.Value))

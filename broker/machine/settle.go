@@ -37,7 +37,7 @@ func (mb *mailbox) stateAfter(rows mailboxRows, held storage.Span, how settlemen
 	to.State = storage.SpanReturned
 	to.Ref = 0
 	to.Due = 0
-	if (how.failed || how.badSeal) && rows.level >= LevelParked {
+	if (how.failed || how.badSeal) && rows.level >= levelParked {
 		to.LastFailed = uint32(rows.now / 1000)
 		to.FirstFailed = min(cmp.Or(to.FirstFailed, to.LastFailed), to.LastFailed) // the time may have been set back
 	}

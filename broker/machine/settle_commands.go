@@ -65,7 +65,7 @@ const (
 	// NackRelease means that the receiver never started to handle the message. It is not a failure, and it is the only
 	// reason that does not count as an attempt.
 	NackRelease NackReason = 6
-	// NackFinal is a failure that dead-letters the message regardless of its failure count. It requires LevelFinalNack.
+	// NackFinal is a failure that dead-letters the message regardless of its failure count. It requires levelFinalNack.
 	NackFinal NackReason = 7
 )
 
@@ -107,9 +107,9 @@ func (c *Nack) decode(r *codec.Reader, n *names) {
 }
 
 // nackMessages hands leased messages back, to become ready, delayed or dead as the reason and the delay imply. It
-// refuses messages that the lease does not hold, and NackFinal below LevelFinalNack.
+// refuses messages that the lease does not hold, and NackFinal below levelFinalNack.
 func (m *Mail) nackMessages(c *Nack, o *Outcome) {
-	if c.Reason == NackFinal && m.levelAt(m.index) < LevelFinalNack {
+	if c.Reason == NackFinal && m.levelAt(m.index) < levelFinalNack {
 		o.Code = CodeUnsupported
 		return
 	}

@@ -118,7 +118,7 @@ func (g *trickle) note(c command, o *Outcome) {
 func TestShortcuts(t *testing.T) {
 	testkit.NotUnderRace(t)
 	seeds := testkit.Size[uint64](t, 2, 6, 60)
-	levels := []uint8{Level, LevelSQSRules - 1, LevelSpill - 1}
+	levels := []uint8{Level, levelSQSRules - 1, levelSpill - 1}
 	for seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			g := &trickle{generator: newGenerator(2 * seed)}

@@ -20,10 +20,10 @@ func TestStatementPutIsRefused(t *testing.T) {
 		command
 		accepted bool
 	}{
-		{&Raise{LevelStatements - 1}, true}, {put(1, 1), false}, {&Raise{LevelStatements}, true},
+		{&Raise{levelStatements - 1}, true}, {put(1, 1), false}, {&Raise{levelStatements}, true},
 		{put(MaxStatementItems, MaxStatementBytes), true},
 		{put(MaxStatementItems+1, 1), false}, {put(1, MaxStatementBytes+1), false},
-		{&TitleWithdraw{Principal: "ann", Subject: "ann"}, false}, {&Raise{LevelWithdrawals}, true},
+		{&TitleWithdraw{Principal: "ann", Subject: "ann"}, false}, {&Raise{levelWithdrawals}, true},
 		{&TitleWithdraw{Principal: "ann", Subject: "ann"}, true},
 	} {
 		if got := h.apply(step.command); (got == "ok\n") != step.accepted {

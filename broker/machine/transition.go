@@ -61,7 +61,7 @@ func (mb *mailbox) expireSpanAs(rows mailboxRows, p *page, span, as storage.Span
 // diesOnExpiry reports whether a message in the state s becomes a dead letter when it expires, and so keeps its room.
 // That is so if it was delivered, unless its sender set the TTL. A release does not count as a delivery.
 func (t *transaction) diesOnExpiry(s storage.Span, a *storage.Address) bool {
-	return t.level >= LevelDeadExpiry && s.Attempts > 0 && s.State != storage.SpanDead && !a.SenderTTL
+	return t.level >= levelDeadExpiry && s.Attempts > 0 && s.State != storage.SpanDead && !a.SenderTTL
 }
 
 // goneByExpiry reports whether a message of a span has expired, and is not to become a dead letter.
@@ -78,7 +78,7 @@ func (mb *mailbox) dropSpan(rows mailboxRows, p *page, span storage.Span) {
 // removeUnacked removes expired or dropped messages, and records the loss in the counts, for replays and for their
 // ordering key.
 func (mb *mailbox) removeUnacked(rows mailboxRows, p *page, span storage.Span, ended storage.Ended) {
-	if rows.level >= LevelCountEnded && span.State != storage.SpanPiece {
+	if rows.level >= levelCountEnded && span.State != storage.SpanPiece {
 		mb.counts.ended.Add(ended)
 		rows.group.Ended.Add(ended)
 	}
@@ -98,7 +98,7 @@ func (mb *mailbox) removeUnacked(rows mailboxRows, p *page, span storage.Span, e
 // and ackNewest.
 func (mb *mailbox) moveSpan(rows mailboxRows, p *page, span, to storage.Span) {
 	leaves := to.State == storage.SpanDelayed || to.State == storage.SpanDead || p.IsSpilled(to)
-	mb.moveOrParkSpan(rows, p, span, to, p.parked != nil || leaves && rows.level >= LevelParked)
+	mb.moveOrParkSpan(rows, p, span, to, p.parked != nil || leaves && rows.level >= levelParked)
 }
 
 // moveOrParkSpan is like moveSpan, but the caller decides whether the messages are parked afterwards. parked must be
@@ -190,7 +190,7 @@ func (mb *mailbox) setParkedState(rows mailboxRows, m *parkedMessage, from, to s
 	}
 	m.moves++
 	m.setSpan(to)
-	if rows.level >= LevelAges {
+	if rows.level >= levelAges {
 		m.wait = m.waitAfter(from, to, rows.now)
 	}
 	if to.State != storage.SpanDelayed {

@@ -70,7 +70,7 @@ func (s *sending) admitLink(l *Link, c *claim) Code {
 	}
 	switch {
 	case newest == nil:
-	case s.rows.level < LevelWholeSend, newest.link.Pieces-l.Index > uint32(piecesAtOnce):
+	case s.rows.level < levelWholeSend, newest.link.Pieces-l.Index > uint32(piecesAtOnce):
 		if code := s.truncateUpload(l); code != CodeOK {
 			return code
 		}
@@ -333,7 +333,7 @@ func (s *sending) removeUpload(l *Link) {
 // evictIdleUploads removes the uploads that have been idle for longest, if that frees the bytes that are needed. It
 // spares the upload whose newest piece has the number own.
 func (mb *mailbox) evictIdleUploads(rows mailboxRows, needed, own uint64) bool {
-	if rows.level < LevelUploads || mb.counts.parked.UploadBytes < needed {
+	if rows.level < levelUploads || mb.counts.parked.UploadBytes < needed {
 		return false
 	}
 	var idle []uint64

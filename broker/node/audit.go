@@ -16,17 +16,6 @@ import (
 // Audit returns the state of the audit log on this node.
 func (c *Control) Audit() *machine.AuditState { return c.machine.Audit() }
 
-// Audits reports whether the cluster has an audit log. Before it returns false, it catches up with the leader, because
-// an entry that this node has not applied yet may have started the log. After an error the answer is unknown, and the
-// caller must not perform an audited action.
-func (c *Control) Audits(ctx context.Context) (bool, error) {
-	if c.Level() >= machine.LevelAudit {
-		return true, nil
-	}
-	err := c.CatchUp(ctx)
-	return err == nil && c.Level() >= machine.LevelAudit, err
-}
-
 // Record appends an event to the audit log through the leader of the control group. After an error, the event may or
 // may not have been written.
 func (c *Control) Record(ctx context.Context, command *machine.Audit) (machine.Code, error) {
@@ -65,7 +54,7 @@ func (c *Control) recordAuditEvents(ctx context.Context) {
 	for background.NextBeat(ctx, reportInterval) == nil {
 		log := c.Audit()
 		changes := c.memberships.pendingAfter(log.Members)
-		if c.MustLead() != nil || c.Level() < machine.LevelAudit {
+		if c.MustLead() != nil {
 			continue
 		}
 		for _, at := range changes {

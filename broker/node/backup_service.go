@@ -117,7 +117,7 @@ func (c backupControl) Fresh() bool { return c.Control.Fresh() && !c.isBelowFloo
 // so that the group can forget older points. If the control group lags on this node, the group only keeps more of them.
 func (g *Group) pointCommand(point [16]byte) appender {
 	row := g.node.control.Backups()
-	if g.rules.Level() < machine.LevelFewPoints || row.Comparison.Due { // That comparison needs the older points.
+	if row.Comparison.Due { // That comparison needs the older points.
 		return &machine.Point{ID: point}
 	}
 	return &machine.PointAfter{Point: machine.Point{ID: point}, BackupMillis: row.Newest.TimeMillis}

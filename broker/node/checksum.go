@@ -80,7 +80,7 @@ func (c *checksums) enqueueRows(group uint16, index uint64, rows storage.Reader,
 // proposeIfDue proposes a checksum command in each group that this node leads and whose last comparison is old enough.
 func (c *checksums) proposeIfDue() {
 	for g := range c.node.heldGroups() {
-		if g.MustLead() != nil || g.rules.Level() < machine.LevelChecksums {
+		if g.MustLead() != nil {
 			continue
 		}
 		now, every := time.Now(), cmp.Or(c.node.o.Testing.ChecksumEvery, checksumEvery)

@@ -111,7 +111,8 @@ func startOn(t *testing.T, n *Node, files *crashfs.FS) *loneNode {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for !n.Mail()[0].log.State().Leading {
+	n.clock.compared.Store(true)
+	for n.raiseGroups(nil, 0) {
 		time.Sleep(time.Millisecond)
 	}
 	return &loneNode{Node: n}

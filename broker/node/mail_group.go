@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -12,6 +13,7 @@ import (
 	"github.com/sealmq/sealmq/broker/internal/datadir"
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/internal/release"
 	"github.com/sealmq/sealmq/raftlog"
 	"github.com/sealmq/sealmq/storage"
 )
@@ -149,7 +151,7 @@ func (g *MailGroup) OnTraffic(report func(*storage.Mailbox, machine.Traffic)) { 
 var ErrNoHolder = errors.New("no node that stores the group has answered")
 
 // Ask sends a question of at most 1 MiB to the group's leader. If that fails, it tries the group's other voters. It
-// never asks this node. Versions without a layout do not know such questions.
+// never asks this node.
 func (g *MailGroup) Ask(ctx context.Context, question []byte) ([]byte, error) {
 	n := g.node
 	call := &peerrpc.GroupQuestion{Group: g.id, Question: question}
@@ -206,12 +208,12 @@ func (g *MailGroup) Status() Status {
 	return s
 }
 
-// Level is [Group.Level]. A group can only move after all groups have reached [machine.LevelLayout].
+// Level is [Group.Level]. It is the floor while no holder of the group has reported.
 func (g *MailGroup) Level() uint8 {
 	if r := g.replica.Load(); r != nil {
 		return r.Level()
 	}
-	return max(g.bestReport().Level, machine.LevelLayout)
+	return cmp.Or(g.bestReport().Level, release.FloorLevel)
 }
 
 // TimeState is [Group.TimeState].

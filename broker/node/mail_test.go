@@ -31,7 +31,6 @@ func TestEndingDeadLettersAreNotLoggedAtEveryCount(t *testing.T) {
 	n.log = slog.New(warnings)
 	g := startOn(t, n, crashfs.New()).Mail()[0]
 	ending := storage.DeadCounts{All: 1, Soon: 1, MailboxesSoon: 1}
-	n.clock.compared.Store(true) // A leader acts only after that.
 	g.warnOfDead(ending)
 	g.warnOfDead(ending)
 	if count := warnings.count.Load(); count != 1 {

@@ -56,22 +56,6 @@ func (n membershipNode) SaveLayout(l *storage.Layout) error {
 	return n.dir.WriteLayout(l)
 }
 
-func (n membershipNode) LowestLevel() uint8 {
-	level := n.control.Level()
-	for g := range n.heldReplicas() {
-		level = min(level, g.Level())
-	}
-	return level
-}
-
-func (n membershipNode) CatchUpGroups(ctx context.Context) {
-	for g := range n.heldGroups() {
-		if g.CatchUp(ctx) != nil {
-			return
-		}
-	}
-}
-
 func (n membershipNode) LastReport(node string) (layout.Seen, time.Time) {
 	key, _ := n.peers.Of(node)
 	encoded, heard := n.host.Report(node)

@@ -96,9 +96,6 @@ func (n *Node) recordAdmission(group uint16, node, replica string) error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), n.o.RaftTimeout)
 	defer cancel()
-	if audits, err := n.control.Audits(ctx); !audits {
-		return err
-	}
 	_, err := n.control.Record(ctx, &machine.Audit{Act: audit.Act{
 		Principal: "node/" + node, Kind: audit.NodeAdmit, Subject: "node/" + node,
 		Detail: fmt.Sprintf("replica=%s group=%d", replica, group),

@@ -6,7 +6,6 @@ import (
 
 	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
-	"github.com/sealmq/sealmq/broker/machine"
 )
 
 // QuorumReads finds out in which mail groups this node has the current mailboxes, without their messages.
@@ -25,9 +24,6 @@ func (n *Node) QuorumReads() *QuorumReads { return &n.quorumReads }
 // ListCurrent returns mail groups whose replicas on this node have every change of a mailbox that was complete before
 // the call. The other groups need [Group.CatchUp].
 func (q *QuorumReads) ListCurrent(ctx context.Context) []uint16 {
-	if q.node.control.Level() < machine.LevelQuorumReads {
-		return nil
-	}
 	current, _ := q.rounds.Join(ctx, q.runRound)
 	return current
 }

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker/internal/disks"
-	"github.com/sealmq/sealmq/broker/machine"
 )
 
 // The bytes of a report. They are in docs/internals/node-formats.md too, and a line here must never change.
@@ -44,26 +43,6 @@ func TestReportVector(t *testing.T) {
 	}
 	if r, ok := parseReport(append([]byte{6}, append(b[1:len(b):len(b)], 9, 9)...)); !ok || r.lacks != LacksBodies {
 		t.Errorf("of a later version: %+v, %v", r, ok)
-	}
-}
-
-// A level is used only when every member has said that it knows it.
-func TestCommonLevel(t *testing.T) {
-	const newest = machine.Level
-	for _, test := range []struct {
-		others []uint8
-		want   uint8
-	}{
-		{[]uint8{newest, newest}, newest}, {[]uint8{newest + 1, newest}, newest}, {[]uint8{newest, 1}, 1},
-		{[]uint8{newest}, 1},
-	} {
-		reports := map[string]report{}
-		for i, level := range test.others {
-			reports[string(rune('a'+i))] = report{level: level}
-		}
-		if got := commonLevel(reports, 3); got != test.want {
-			t.Errorf("others know %v: level %d, want %d", test.others, got, test.want)
-		}
 	}
 }
 

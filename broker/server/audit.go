@@ -36,16 +36,10 @@ var (
 	}
 )
 
-// writeAuditEvent commits an event to the audit log and waits for the result. It does nothing if the cluster has no
-// audit log yet.
+// writeAuditEvent commits an event to the audit log and waits for the result.
 func (s *Server) writeAuditEvent(command *machine.Audit) error {
 	s.auditSlots <- struct{}{}
 	defer func() { <-s.auditSlots }()
-	if audits, err := s.control.Audits(context.Background()); err != nil {
-		return errNotRecorded
-	} else if !audits {
-		return nil
-	}
 	switch code, err := s.control.Record(context.Background(), command); {
 	case err != nil:
 		return errNotRecorded
@@ -152,13 +146,9 @@ func (s *Server) recordRefusals(ctx context.Context) {
 			return
 		case <-look.C:
 		}
-		counted := s.refusals.takeAll()
-		if len(counted) == 0 {
-			continue
-		}
-		audits, err := s.control.Audits(ctx)
-		for _, act := range counted {
-			if err == nil && audits {
+		var err error
+		for _, act := range s.refusals.takeAll() {
+			if err == nil {
 				_, err = s.control.Record(ctx, &machine.Audit{Act: act})
 			}
 			if err != nil {

@@ -11,8 +11,6 @@ func TestNothingIsDoneThatTheAuditLogLacks(t *testing.T) {
 	n := newFakeNode(t)
 	_, dial := serve(t, n)
 	box := wire.MailboxRef{Slot: wire.SlotOf("a.box"), ID: n.newBox(t, "ada", "a.box")}
-	n.mail.apply(t, &machine.Raise{Level: machine.Level})
-	n.control.apply(t, &machine.Raise{Level: machine.Level})
 	n.control.apply(t, &machine.GrantAdd{ID: [8]byte{9}, Subject: "bob", Actions: machine.ActionAdmin, Resource: ">"})
 	c, one := dial("bob"), []wire.SeqRange{{First: 1, Count: 1}}
 	for _, m := range []wire.Message{

@@ -32,7 +32,6 @@ func TestLeasesOfTheBlockedGoBack(t *testing.T) {
 			LeaseMillis: machine.MaxLeaseMillis,
 		})
 	}
-	n.control.apply(t, &machine.Raise{Level: machine.Level})
 	first := n.server().mail[0]
 	look := func(g *mailGroup, want uint64) {
 		t.Helper()

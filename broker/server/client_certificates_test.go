@@ -22,7 +22,6 @@ type certifying struct {
 func newCertifying(t *testing.T) *certifying {
 	n := &certifying{fakeNode: newFakeNode(t)}
 	n.millis.Store(time.Now().UnixMilli())
-	n.control.apply(t, &machine.Raise{Level: machine.Level})
 	var err error
 	if n.authority, err = pki.CreateAuthority(pki.Client, [16]byte{1}); err != nil {
 		t.Fatal(err)

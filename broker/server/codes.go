@@ -195,19 +195,6 @@ func decodeError(err error) error {
 	return refusal(code, "%s", err)
 }
 
-// needsLevel returns an error unless a group has reached a feature level. A group is below the latest level briefly
-// after the cluster is created, and during an upgrade until an operator finishes it.
-func needsLevel(g Group, level uint8) error {
-	switch now := g.Level(); {
-	case now >= level:
-		return nil
-	case now == 1:
-		return refusal(wire.CodeUnavailable,
-			"the cluster is still initializing: not all of its nodes have connected yet")
-	}
-	return refusal(wire.CodeUnsupported, "the cluster's upgrade is not finished")
-}
-
 // clipText shortens a detail to the protocol's limit.
 func clipText(s string) string {
 	if len(s) > wire.TextBytes {

@@ -15,8 +15,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/internal/release"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -45,10 +45,9 @@ type conn struct {
 	quiet   atomic.Int32
 	streaks streaks
 
-	decoded            decoded                    // used by the reading goroutine only
-	limited            map[senderKey]firstRefused // used by the reading goroutine only
-	window             sessionWindow
-	clientCapabilities wire.Capabilities // set by the hello
+	decoded decoded                    // used by the reading goroutine only
+	limited map[senderKey]firstRefused // used by the reading goroutine only
+	window  sessionWindow
 
 	profile atomic.Pointer[profile] // nil until the hello is accepted
 
@@ -202,6 +201,10 @@ func (c *conn) handleHello(request uint32, payload []byte, refused error) error 
 	if _, ok := h.Common(); !ok {
 		return fail(wire.CodeUnsupportedVersion, "this node supports only protocol version 1")
 	}
+	if h.Capabilities&wire.ClientCapabilities != wire.ClientCapabilities {
+		return fail(wire.CodeUnsupportedVersion,
+			"this node does not serve clients of SealMQ 0.4.0 and older: upgrade this client to "+release.Version)
+	}
 	if h.Cluster != ([16]byte{}) && h.Cluster != o.Cluster {
 		return fail(wire.CodeWrongCluster, "this node belongs to another cluster")
 	}
@@ -214,7 +217,7 @@ func (c *conn) handleHello(request uint32, payload []byte, refused error) error 
 		return fail(no.code, no.detail)
 	}
 	reply := &wire.HelloReply{
-		Version: wire.Version, Capabilities: c.server.capabilities(), Cluster: o.Cluster,
+		Version: wire.Version, Capabilities: wire.NodeCapabilities, Cluster: o.Cluster,
 		Incarnation: c.server.node.Incarnation(), Node: o.Node,
 		Proofs: wire.ProofCertificate, TimeMillis: c.server.node.NowMillis(), Principal: c.principal,
 		Limits: wire.Limits{
@@ -234,7 +237,6 @@ func (c *conn) handleHello(request uint32, payload []byte, refused error) error 
 		reply.SetRestoredFrom(wire.RestoredFrom(origin))
 	}
 	rand.Read(reply.Nonce[:])
-	c.clientCapabilities = h.Capabilities
 	c.window.setCapacity(h.SessionWindow())
 	// The profile makes the connection visible to listings. It is stored while the reply is queued, so that nobody
 	// finds and closes the connection before that, or misses it afterwards.
@@ -243,20 +245,6 @@ func (c *conn) handleHello(request uint32, payload []byte, refused error) error 
 		c.profile.Store(p)
 		return wire.AppendFrame(dst, request, reply)
 	})
-}
-
-// capabilities returns what this node can do for clients now.
-func (s *Server) capabilities() wire.Capabilities {
-	all := wire.CapLife | wire.CapSendMany | wire.CapPatterns | wire.CapEnsure | wire.CapFanout | headerFeatures
-	for _, g := range s.mail {
-		if g.Level() < machine.LevelDelays {
-			all &^= wire.CapDelay
-		}
-		if g.Level() < machine.LevelRules {
-			all &^= headerFeatures &^ wire.CapDelay
-		}
-	}
-	return all
 }
 
 // errHelloRefused ends a connection whose hello was answered with a failure.

@@ -63,7 +63,7 @@ func (c *conn) handleNack(request uint32, payload []byte) error {
 		command.Reason, command.DelayMillis = machine.NackReject, m.DelayMillis
 		if !m.Final() {
 			g.spareReject(mb, &command)
-		} else if g.Level() >= machine.LevelFinalNack {
+		} else {
 			command.Reason = machine.NackFinal
 		}
 	case wire.NackRelease:
@@ -75,7 +75,7 @@ func (c *conn) handleNack(request uint32, payload []byte) error {
 	if m.Code == wire.NackReject && !m.Final() {
 		verb = leaseFail
 	}
-	if code, sealed := errorOfNack(m); (code != 0 || len(sealed) > 0) && g.Level() >= machine.LevelLastError {
+	if code, sealed := errorOfNack(m); code != 0 || len(sealed) > 0 {
 		withError := machine.NackError{Nack: command, Code: code, Sealed: sealed}
 		return c.proposeSettlement(request, g, mb, withError.Append, verb)
 	}
@@ -115,7 +115,7 @@ func (c *conn) handleExtend(request uint32, payload []byte) error {
 	if err != nil {
 		return c.fail(request, g, err)
 	}
-	if m.Retake() && g.Level() >= machine.LevelSQSRules {
+	if m.Retake() {
 		retake := machine.Retake{
 			Principal: c.principal, Mailbox: mb.ID, Lease: m.Lease, LeaseMillis: m.LeaseMillis,
 			Ranges: c.seqRanges(m.Seqs),
@@ -124,7 +124,7 @@ func (c *conn) handleExtend(request uint32, payload []byte) error {
 	}
 	command := machine.Extend{
 		Principal: c.principal, Mailbox: m.Mailbox.ID, Lease: m.Lease, LeaseMillis: m.LeaseMillis,
-		Ranges: c.seqRanges(m.Seqs), Alone: m.Alone() && g.Level() >= machine.LevelBlame,
+		Ranges: c.seqRanges(m.Seqs), Alone: m.Alone(),
 	}
 	return c.proposeSettlement(request, g, mb, command.Append, leaseExtend)
 }

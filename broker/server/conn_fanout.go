@@ -20,7 +20,7 @@ func (c *conn) handleFanout(request uint32, payload []byte) error {
 	}
 	g, err := c.server.requireSlotLeader(m.Sends[0].Mailbox.Slot)
 	if err == nil {
-		err = cmp.Or(needsLevel(g, machine.LevelFanout), c.server.mayStore(g), c.server.checkFanout(g, &m),
+		err = cmp.Or(c.server.mayStore(g), c.server.checkFanout(g, &m),
 			c.addRequestBytes(request, len(m.Sends)*wire.SendWeight))
 	}
 	if err == nil {
@@ -116,7 +116,7 @@ func (f *fanout) admitSend(s *fanoutSend, m *wire.Send) (err error) {
 	if err := c.buildSendCommand(&s.command, m, &s.use, f.group.nowMinutes(), &s.done); err != nil {
 		return err
 	}
-	return c.server.sessions.admitSessions(f.group, c.principal, m.Mailbox.ID, len(s.command.NewSessions))
+	return c.server.sessions.admitSessions(c.principal, m.Mailbox.ID, len(s.command.NewSessions))
 }
 
 // dropUnauthorizedSends rejects the sends whose permission was removed after they were admitted.

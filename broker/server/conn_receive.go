@@ -29,7 +29,7 @@ func (c *conn) handlePull(request uint32, payload []byte) error {
 		// Without a wait, the first round is answered even if it brings nothing.
 		expired: m.WaitMillis == 0, perKey: uint16(m.PerKey()),
 	}
-	if rules, ok := m.SQSRules(); ok && g.Level() >= machine.LevelSQSRules {
+	if rules, ok := m.SQSRules(); ok {
 		r.perKey = uint16(rules.PerKey)
 		r.rules = machine.RulesSQS
 		if rules.NamedAttempt {
@@ -347,17 +347,4 @@ func (c *conn) excludedEpochs(mailbox [16]byte) []uint32 {
 
 func containsEpoch(ranges []epochRange, epoch uint32) bool {
 	return slices.ContainsFunc(ranges, func(r epochRange) bool { return r.low <= epoch && epoch <= r.high })
-}
-
-// withholdShared omits shared bodies from a delivery to a client that does not support them. Such a client recognizes
-// the remaining part as a newer format and returns the message. It would treat the complete body as a forgery and
-// dead-letter it.
-func (c *conn) withholdShared(m *wire.Deliver) {
-	if c.clientCapabilities&wire.ClientShared != 0 {
-		return
-	}
-	for i := range m.Items {
-		item := &m.Items[i]
-		item.Sealed, _ = item.Header.CutShared(item.Sealed)
-	}
 }

@@ -84,7 +84,7 @@ func (c *conn) proposeSend(m *wire.Send, in *intake, done *sendDone) error {
 	if err := c.buildSendCommand(command, m, &u, in.minutes, done); err != nil {
 		return err
 	}
-	if err := c.server.sessions.admitSessions(g, c.principal, mb.ID, len(command.NewSessions)); err != nil {
+	if err := c.server.sessions.admitSessions(c.principal, mb.ID, len(command.NewSessions)); err != nil {
 		return err
 	}
 	if len(command.Items) == 0 {
@@ -159,7 +159,7 @@ func (c *conn) buildSendCommand(command *machine.Send, m *wire.Send, u *mailboxA
 	var refused machine.Refusals
 	for i := range allowed {
 		item := &m.Items[i]
-		due, code := g.dueMillis(item)
+		due, code := dueMillis(item)
 		if code == wire.CodeOK {
 			code = c.checkItem(item, life, nowMinutes)
 		}
@@ -272,7 +272,7 @@ func senderSetsTTL(item *wire.SendItem, mb *storage.Mailbox) bool {
 }
 
 // dueMillis returns when a message is due, or 0 if it has no delay.
-func (g *mailGroup) dueMillis(item *wire.SendItem) (int64, wire.Code) {
+func dueMillis(item *wire.SendItem) (int64, wire.Code) {
 	if item.Header.Needs()&wire.CapDelay == 0 {
 		return 0, wire.CodeOK
 	}
@@ -280,7 +280,7 @@ func (g *mailGroup) dueMillis(item *wire.SendItem) (int64, wire.Code) {
 	if err != nil {
 		return 0, wire.CodeBadRequest
 	}
-	return due, itemCode(needsLevel(g, machine.LevelDelays))
+	return due, wire.CodeOK
 }
 
 // checkItem rejects items for reasons that do not depend on replicated state. most is the maximum TTL that senders may
@@ -315,7 +315,7 @@ func (g *mailGroup) sealSessionItem(mb *storage.Mailbox, s *wire.SessionRef, o w
 	if err != nil {
 		return machine.SessionItem{}, err
 	}
-	sealed, err := g.SealHeader(mb.ID, s.ID, g.withOrigin(o, s.Init))
+	sealed, err := g.SealHeader(mb.ID, s.ID, withOrigin(o, s.Init))
 	if errors.Is(err, storage.ErrNotFound) {
 		return machine.SessionItem{}, refusal(wire.CodeMailboxGone, "the mailbox's storage key has been deleted")
 	}
@@ -438,9 +438,6 @@ func (m *replyMaker) addRefusedItems() {
 // addMachineRun adds the first n items of a run from the machine.
 func (m *replyMaker) addMachineRun(s machine.SendRun, n uint32) {
 	run := wire.SendRun{Count: n, Code: wireCode(s.Code), Duplicate: s.Duplicate}
-	if run.Code == wire.CodePaused && m.conn.clientCapabilities&wire.ClientCodePaused == 0 {
-		run.Code = wire.CodeFull // the client would not retry after an unknown code
-	}
 	if s.Code == machine.CodeOK {
 		counter := m.conn.server.metrics.sends
 		if s.Duplicate {
@@ -457,9 +454,6 @@ func (m *replyMaker) addMachineRun(s machine.SendRun, n uint32) {
 // addRun appends a run to the reply. If the run has failed, it also reports the refusal and sets the time to wait.
 func (m *replyMaker) addRun(run wire.SendRun) {
 	if run.Code != wire.CodeOK {
-		if run.Code == wire.CodePredecessorFailed && m.conn.clientCapabilities&wire.ClientCodePredecessor == 0 {
-			run.Code = wire.CodeOverloaded // The client would not retry after an unknown code.
-		}
 		m.conn.reportRefusal(run.Code, "", int(run.Count))
 		if waitHelps(run.Code) {
 			m.reply.RetryAfterMillis = max(m.reply.RetryAfterMillis, retryAfter(run.Code))

@@ -47,7 +47,6 @@ func (g *mailGroup) fillDelivery(c *conn, m *wire.Deliver, rest []machine.Delive
 	if len(m.Items) > 0 && rest[0].Key == storage.StrictTag {
 		m.SetStrict()
 	}
-	c.withholdShared(m)
 	return n, g.attachHeaders(c, m)
 }
 

@@ -20,10 +20,6 @@ func TestEnsureAnswersEachItem(t *testing.T) {
 		m.Items = append(m.Items, wire.MailboxWanted{Name: fmt.Sprint("a.", i), ID: [16]byte{9, i}, Record: []byte{i}})
 	}
 	ada := dial("ada")
-	if f := answer[*wire.Failure](ada, &m); f.Code != wire.CodeUnsupported {
-		t.Errorf("before the raise: %v", f.Code)
-	}
-	n.mail.apply(t, &machine.Raise{Level: machine.Level})
 	n.newBox(t, "bob", "a.1")
 	m.Items[2].Name = "b.2"
 	m.Items[3].Keyring = []byte("unwanted")

@@ -126,7 +126,7 @@ func (g *mailGroup) expireMailbox(id [16]byte, now int64) error {
 	}
 	encode := command.Append
 	resumed := g.outages.findLastEnd(g.NowMillis())
-	if now < resumed+machine.GraceMillis && g.Level() >= machine.LevelGrace {
+	if now < resumed+machine.GraceMillis {
 		encode = (&machine.ExpireGrace{Expire: command, ResumedMillis: resumed}).Append
 	}
 	g.outages.noteProposal()

@@ -15,7 +15,6 @@ func TestManyMessagesAreDueAtOnce(t *testing.T) {
 	const batch, messages = 1024, machine.MaxRangeMessages + 1024
 	n := newFakeNode(t)
 	id := n.newBox(t, "ada", "a.box")
-	n.mail.apply(t, &machine.Raise{Level: machine.Level})
 	session := machine.SessionItem{ID: [16]byte{1}, NotAfterMinutes: uint32(n.NowMillis()/60_000) + 60}
 	for sent := uint64(0); sent < messages; {
 		send := &machine.Send{

@@ -22,10 +22,13 @@ type expiryRig struct {
 	counter byte
 }
 
-func newExpiryRig(t *testing.T, level uint8, settings ...storage.Setting) *expiryRig {
-	r := &expiryRig{T: t, node: newFakeNode(t), counter: 100}
+func newExpiryRig(t *testing.T, settings ...storage.Setting) *expiryRig {
+	return newExpiryRigAt(t, machine.Level, settings...)
+}
+
+func newExpiryRigAt(t *testing.T, level uint8, settings ...storage.Setting) *expiryRig {
+	r := &expiryRig{T: t, node: newFakeNodeAt(t, level), counter: 100}
 	_, dial := serve(t, r.node)
-	r.node.mail.apply(t, &machine.Raise{Level: level})
 	r.box = wire.MailboxRef{Slot: wire.SlotOf("a.box"), ID: [16]byte{7}}
 	r.node.mail.apply(t, &machine.MailboxCreate{
 		Principal: "ada", Items: []machine.MailboxCreateItem{{Name: "a.box", ID: r.box.ID}},
@@ -99,6 +102,15 @@ func (r *expiryRig) handBack(n uint32, nack wire.Nack) {
 	answer[*wire.LeaseReply](r.ada, &nack)
 }
 
+// handBackInLog is handBack for the first n messages, with the commands that every feature level has.
+func (r *expiryRig) handBackInLog(n uint32, nack machine.Nack) {
+	nack.Principal, nack.Mailbox, nack.Lease = "ada", r.box.ID, [8]byte{4}
+	nack.Ranges = []machine.SeqRange{{First: 1, Count: n}}
+	r.node.mail.apply(r.T, &machine.Lease{
+		Principal: "ada", Mailbox: r.box.ID, Lease: nack.Lease, MaxMessages: n, MaxBytes: 1 << 20,
+	}, &nack)
+}
+
 var (
 	cannotOpen = wire.Nack{Code: wire.NackRetryAfter, DelayMillis: 60_000}
 	badSeal    = wire.Nack{Code: wire.NackBadSeal}
@@ -135,14 +147,14 @@ func (r *expiryRig) mustBeDead(want ...string) {
 }
 
 func TestRequeuedMessageKeepsItsTTL(t *testing.T) {
-	for name, diesAt := range map[string]uint8{"died at level 3": 3, "died at level 4": 4} {
+	for name, diesAt := range map[string]uint8{"died at level 3": 3, "died today": machine.Level} {
 		t.Run(name, func(t *testing.T) {
-			r := newExpiryRig(t, diesAt, duration(machine.SettingDeadKeep, oneDay))
+			r := newExpiryRigAt(t, diesAt, duration(machine.SettingDeadKeep, oneDay))
 			r.send(0, 0)
 			r.send(3*oneDay, 0)
 			r.send(time.Hour, 0)
-			r.handBack(3, badSeal)
-			r.node.mail.apply(t, &machine.Raise{Level: 4})
+			r.handBackInLog(3, machine.Nack{Reason: machine.NackBadSeal})
+			r.node.mail.apply(t, &machine.Raise{Level: machine.Level})
 			r.pass(2 * time.Hour)
 			if expired, shortened, ok := r.requeue(1, 4).Requeued(); expired != 1 || shortened != 0 || !ok {
 				t.Fatalf("%d are past their expiry time, and %d lose a part of their TTL", expired, shortened)
@@ -159,21 +171,9 @@ func TestRequeuedMessageKeepsItsTTL(t *testing.T) {
 	}
 }
 
-func TestRequeueBelowLevel4CountsShortenedTTLs(t *testing.T) {
-	r := newExpiryRig(t, 3, duration(machine.SettingDeadKeep, oneDay))
-	for _, ttl := range []time.Duration{0, 0, time.Hour, 3 * time.Hour} {
-		r.send(ttl, 0)
-	}
-	r.handBack(4, badSeal)
-	r.pass(2 * time.Hour)
-	if expired, shortened, _ := r.requeue(1, 9).Requeued(); expired != 1 || shortened != 2 || r.explain().Ready != 4 {
-		t.Fatalf("%d expired, %d shortened: %+v", expired, shortened, r.explain())
-	}
-}
-
 // A verdict that comes after the message has expired under its lease still makes it dead.
 func TestExpiryUnderLease(t *testing.T) {
-	r := newExpiryRig(t, 4, duration(machine.SettingLife, time.Hour))
+	r := newExpiryRig(t, duration(machine.SettingLife, time.Hour))
 	r.send(0, 0)
 	r.send(0, 0)
 	r.pass(30 * time.Minute)
@@ -206,31 +206,31 @@ func TestImportKnowsTTLOfSender(t *testing.T) {
 }
 
 func TestHandedBackMessageExpiresIntoDeadLetters(t *testing.T) {
-	for level, want := range map[uint8][]string{3: nil, 4: {"1 expired", "3 expired"}} {
-		r := newExpiryRig(t, level, duration(machine.SettingLife, oneDay))
-		r.send(0, 0)
-		r.send(time.Hour, 0)
-		r.send(2*oneDay, 0) // it is the mailbox's TTL that ends it
-		r.send(0, 0)
-		r.send(0, 0)
-		r.handBack(3, cannotOpen)
-		r.handBack(1, wire.Nack{Code: wire.NackRelease})
-		r.pass(oneDay + time.Hour)
-		r.mustBeDead(want...)
-		if c := r.explain(); c.Ready+c.Delayed > 0 || (c.Troubles == wire.TroubleDeadGrowing) != (want != nil) {
-			t.Fatalf("level %d: %+v", level, c)
-		}
-		if r.pass(15 * oneDay); r.explain().Dead != 0 {
-			t.Fatal("dead messages stay beyond dead-keep")
-		}
+	r := newExpiryRig(t, duration(machine.SettingLife, oneDay))
+	r.send(0, 0)
+	r.send(time.Hour, 0)
+	r.send(2*oneDay, 0) // it is the mailbox's TTL that ends it
+	r.send(0, 0)
+	r.send(0, 0)
+	r.handBack(3, cannotOpen)
+	r.handBack(1, wire.Nack{Code: wire.NackRelease})
+	r.pass(oneDay + time.Hour)
+	r.mustBeDead("1 expired", "3 expired")
+	if c := r.explain(); c.Ready+c.Delayed > 0 || c.Troubles != wire.TroubleDeadGrowing {
+		t.Fatalf("%+v", c)
+	}
+	if r.pass(15 * oneDay); r.explain().Dead != 0 {
+		t.Fatal("dead messages stay beyond dead-keep")
 	}
 }
 
+// At level 3, a returned message did not record since when it waits.
 func TestRefusedMessageKeepsItsAge(t *testing.T) {
-	for _, level := range []uint8{3, 4} {
-		r := newExpiryRig(t, level)
+	for _, returnedAt := range []uint8{3, machine.Level} {
+		r := newExpiryRigAt(t, returnedAt)
 		r.send(0, 0)
-		r.handBack(1, cannotOpen)
+		r.handBackInLog(1, machine.Nack{Reason: machine.NackRetry, DelayMillis: 60_000})
+		r.node.mail.apply(t, &machine.Raise{Level: machine.Level})
 		r.mustHave("", 0)
 		r.pass(time.Hour)
 		r.handBack(1, cannotOpen)
@@ -240,7 +240,7 @@ func TestRefusedMessageKeepsItsAge(t *testing.T) {
 }
 
 func TestAgeCountsFromDueTimeAndRequeue(t *testing.T) {
-	r := newExpiryRig(t, 4)
+	r := newExpiryRig(t)
 	r.send(0, oneDay)
 	r.pass(oneDay + time.Minute)
 	r.mustHave("", time.Minute)
@@ -263,7 +263,7 @@ func TestAgeCountsFromDueTimeAndRequeue(t *testing.T) {
 
 // The nodes delay messages whose receiver crashes again and again. No receiver has handed those back.
 func TestCrashIsNotHandingBack(t *testing.T) {
-	r := newExpiryRig(t, 4)
+	r := newExpiryRig(t)
 	r.send(0, 0)
 	r.send(0, 0)
 	for i := range byte(machine.SuspectCrashes) {

@@ -39,7 +39,10 @@ type fakeNode struct {
 	mail      *fakeMail
 }
 
-func newFakeNode(t *testing.T) *fakeNode {
+func newFakeNode(t *testing.T) *fakeNode { return newFakeNodeAt(t, machine.Level) }
+
+// newFakeNodeAt returns a node whose groups are at a feature level, for tests of the rows that this level has left.
+func newFakeNodeAt(t *testing.T, level uint8) *fakeNode {
 	t.Helper()
 	stores := machinetest.OpenStores(t)
 	rights, err := machine.OpenControl(stores)
@@ -63,6 +66,8 @@ func newFakeNode(t *testing.T) *fakeNode {
 			g.telling.Wait()
 		}
 	})
+	n.control.apply(t, &machine.Raise{Level: level})
+	n.mail.apply(t, &machine.Raise{Level: level})
 	return n
 }
 
@@ -233,10 +238,6 @@ func (c *fakeControl) KeepStatements(_ context.Context, command *machine.Stateme
 
 func (c *fakeControl) Audit() *machine.AuditState { return c.rules.Audit() }
 
-func (c *fakeControl) Audits(context.Context) (bool, error) {
-	return c.Level() >= machine.LevelAudit, nil
-}
-
 func (c *fakeControl) Record(_ context.Context, command *machine.Audit) (machine.Code, error) {
 	if err := c.MustLead(); err != nil {
 		return 0, err
@@ -329,7 +330,7 @@ type client struct {
 
 // serve serves a node to clients. It returns the server, and a function that connects a principal with a certificate
 // for an hour.
-func serve(t *testing.T, n *fakeNode) (*Server, func(principal string, knows ...wire.Capabilities) *client) {
+func serve(t *testing.T, n *fakeNode) (*Server, func(principal string) *client) {
 	t.Helper()
 	dir := t.TempDir()
 	authority, err := pki.CreateAuthority(pki.Client, [16]byte{1})
@@ -372,7 +373,7 @@ func serve(t *testing.T, n *fakeNode) (*Server, func(principal string, knows ...
 		cancel()
 		s.Close(now, func() {})
 	})
-	return s, func(principal string, knows ...wire.Capabilities) *client {
+	return s, func(principal string) *client {
 		t.Helper()
 		config := credentials(principal, authority.IssueService).Client(anybody, wire.ALPN)
 		conn, err := tls.Dial("tcp", s.clients.inner.Addr().String(), config)
@@ -382,10 +383,7 @@ func serve(t *testing.T, n *fakeNode) (*Server, func(principal string, knows ...
 		t.Cleanup(func() { conn.Close() })
 		c := &client{t: t, tls: conn, frames: wire.NewFrameReader(conn)}
 		c.frames.SetLimit(wire.FrameBytes)
-		hello := &wire.Hello{MinVersion: 1, MaxVersion: 1, Client: "test"}
-		for _, k := range knows {
-			hello.Capabilities |= k
-		}
+		hello := &wire.Hello{MinVersion: 1, MaxVersion: 1, Capabilities: wire.ClientCapabilities, Client: "test"}
 		answer[*wire.HelloReply](c, hello)
 		return c
 	}

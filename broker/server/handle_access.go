@@ -63,8 +63,7 @@ func checkOwnName(r *request, m *wire.GrantAdd) error {
 			wire.OwnName)
 	}
 	control := r.server.control
-	if err := cmp.Or(needsLevel(control, machine.LevelStatements),
-		r.mayOnPattern(wire.ActionAdmin, m.Subject)); err != nil {
+	if err := r.mayOnPattern(wire.ActionAdmin, m.Subject); err != nil {
 		return err
 	}
 	var names []string
@@ -138,7 +137,7 @@ func encodeGrantAdd(r *request, add *machine.GrantAdd, m *wire.GrantAdd) (func([
 		return nil, refusal(wire.CodeBadRequest, "only a grant that includes send can have rate limits")
 	}
 	command := machine.GrantLimited{GrantAdd: *add, Limits: storedLimits(limits)}
-	return command.Append, needsLevel(r.server.control, machine.LevelGrantLimits)
+	return command.Append, nil
 }
 
 // checkSubject rejects a subject that no service can match. A grant to it would appear to allow something.
@@ -255,7 +254,7 @@ func wireLimits(l storage.GrantLimits) wire.GrantLimits {
 // revoke the old one.
 func handleBlockAdd(r *request, m *wire.BlockAdd) (wire.Message, error) {
 	control := r.server.control
-	if err := cmp.Or(mayAdministerLeader(r, machine.LevelBlocks), checkPrincipalName(m.Subject)); err != nil {
+	if err := cmp.Or(mayAdministerLeader(r), checkPrincipalName(m.Subject)); err != nil {
 		return nil, err
 	}
 	if r.issuance.issuer != "" && m.Subject == r.principal {
@@ -294,10 +293,10 @@ func (s *Server) blockCutoffMillis(principal string) int64 {
 	return (latest/1000 + 1) * 1000
 }
 
-// mayAdministerLeader returns an error unless this node leads the control group, the caller has admin on all mailboxes,
-// and the group has reached a feature level.
-func mayAdministerLeader(r *request, level uint8) error {
-	return cmp.Or(r.server.control.MustLead(), r.mayAdminister(), needsLevel(r.server.control, level))
+// mayAdministerLeader returns an error unless this node leads the control group, and the caller has admin on all
+// mailboxes.
+func mayAdministerLeader(r *request) error {
+	return cmp.Or(r.server.control.MustLead(), r.mayAdminister())
 }
 
 // checkPrincipalName rejects a name that cannot be the principal of a certificate. Blocking it would appear to revoke
@@ -323,7 +322,7 @@ func trimRolePrefix(principal string) string {
 
 // handleBlockRemove restores a principal's access.
 func handleBlockRemove(r *request, m *wire.BlockRemove) (wire.Message, error) {
-	if err := mayAdministerLeader(r, machine.LevelBlocks); err != nil {
+	if err := mayAdministerLeader(r); err != nil {
 		return nil, err
 	}
 	command := machine.Unblock{Principal: r.principal, Subject: m.Subject}
@@ -474,10 +473,8 @@ func (s *Server) listPrincipals(ctx context.Context, m *wire.PrincipalList, curr
 	maps.DeleteFunc(items, func(place string, item wire.PrincipalItem) bool {
 		return place <= m.After || m.Only != "" && item.Principal != m.Only
 	})
-	reply := &wire.PrincipalListReply{Complete: s.control.Level() >= machine.LevelClientCerts}
-	if s.control.Level() >= machine.LevelHeldRenewals {
-		reply.SetTracksRenewals()
-	}
+	reply := &wire.PrincipalListReply{Complete: true}
+	reply.SetTracksRenewals()
 	places, size := slices.Sorted(maps.Keys(items)), 0
 	for i, place := range places {
 		item := items[place]

@@ -28,7 +28,7 @@ var errNoAccount = &hinted{refusal(wire.CodeNotFound, "there is no account with 
 // handleAccountChange adds, changes, resets or removes a person's account. It admits only operators, because an account
 // can have the permissions of one.
 func handleAccountChange(r *request, m *wire.AccountChange) (wire.Message, error) {
-	if err := mayAdministerLeader(r, machine.LevelPeople); err != nil {
+	if err := mayAdministerLeader(r); err != nil {
 		return nil, err
 	}
 	if !r.isOperator() {
@@ -102,7 +102,7 @@ func handleAccountList(r *request, m *wire.AccountList) (wire.Message, error) {
 	if r.isIssuer() {
 		err = r.mayIssue()
 	}
-	if err := cmp.Or(err, needsLevel(control, machine.LevelPeople)); err != nil {
+	if err != nil {
 		return nil, err
 	}
 	return r.runListing([]Group{control}, func(step func() error) (wire.Message, error) {
@@ -154,7 +154,7 @@ func (c *caller) describeAccount(p *storage.Person, withSecrets bool) wire.Accou
 // handleAccountStore lets an issuer change credentials. It can neither create an account nor change a role.
 func handleAccountStore(r *request, m *wire.AccountStore) (wire.Message, error) {
 	control := r.server.control
-	if err := cmp.Or(control.MustLead(), r.mayIssue(), needsLevel(control, machine.LevelPeople)); err != nil {
+	if err := cmp.Or(control.MustLead(), r.mayIssue()); err != nil {
 		return nil, err
 	}
 	if m.Event > wire.EventCredentialReplace {
@@ -192,7 +192,7 @@ func (r *request) proposeAsIssuer(command func([]byte) []byte) (wire.Message, er
 // because strangers could then use up an allowance.
 func handleIssuerNote(r *request, m *wire.IssuerNote) (wire.Message, error) {
 	control := r.server.control
-	if err := cmp.Or(control.MustLead(), r.mayIssue(), needsLevel(control, machine.LevelPeople)); err != nil {
+	if err := cmp.Or(control.MustLead(), r.mayIssue()); err != nil {
 		return nil, err
 	}
 	if m.Refused > 0 {

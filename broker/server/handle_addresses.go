@@ -14,7 +14,7 @@ import (
 
 // handleAddressChange changes the address rule of a subject. It refuses to shut its caller out, unless it is forced.
 func handleAddressChange(r *request, m *wire.AddressChange) (wire.Message, error) {
-	if err := mayAdministerLeader(r, machine.LevelAddresses); err != nil {
+	if err := mayAdministerLeader(r); err != nil {
 		return nil, err
 	}
 	if !r.isOperator() { // A service could lift its own rule, and lock the operators out.

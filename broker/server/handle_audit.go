@@ -22,12 +22,8 @@ func handleAuditList(r *request, m *wire.AuditList) (wire.Message, error) {
 		return nil, cmp.Or(err, refusal(wire.CodeBadRequest, "the option with the group is malformed"))
 	}
 	mail, isMail := g.(*mailGroup)
-	level := uint8(machine.LevelAudit)
 	r.group = g
-	if isMail {
-		level = machine.LevelAccess
-	}
-	if err := cmp.Or(g.MustLead(), r.mayInspect(">"), needsLevel(g, level)); err != nil {
+	if err := cmp.Or(g.MustLead(), r.mayInspect(">")); err != nil {
 		return nil, err
 	}
 	return r.runListing([]Group{g}, func(func() error) (wire.Message, error) {
@@ -73,7 +69,7 @@ func readEvents(rows storage.Reader, log storage.AuditHead, m *wire.AuditList) (
 // handleAuditNote records a restore drill or a report. The cluster has only the caller's word for either.
 func handleAuditNote(r *request, m *wire.AuditNote) (wire.Message, error) {
 	control := r.server.control
-	if err := cmp.Or(control.MustLead(), r.mayInspect(">"), needsLevel(control, machine.LevelAudit)); err != nil {
+	if err := cmp.Or(control.MustLead(), r.mayInspect(">")); err != nil {
 		return nil, err
 	}
 	act := r.newAuditEvent(audit.Report, "", "sha256=%x", m.Report)

@@ -6,7 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/internal/audit"
 	"github.com/sealmq/sealmq/internal/backup"
@@ -154,9 +153,6 @@ func handleBackupVerified(r *request, m *wire.BackupVerified) (wire.Message, err
 		})
 	}
 	return runBackupChange(r, func(ctx context.Context, b Backups) ([]string, error) {
-		if err := needsLevel(r.server.control, machine.LevelBackupNotes); err != nil {
-			return nil, err
-		}
 		if kit, ok := m.Kit(); ok && kit.MadeMillis > 0 {
 			act := r.newRoutineEvent(audit.BackupKit, "made=%s", formatUnixMillis(kit.MadeMillis))
 			return nil, r.runAudited(act, func() error { return b.NoteKit(ctx, kit.MadeMillis, kit.Digest) })
@@ -196,11 +192,6 @@ func runBackupChange(r *request, do backupAction) (wire.Message, error) {
 	if !r.isOperator() {
 		return nil, notOperator("only operators can manage backups")
 	}
-	for _, g := range r.server.groups() {
-		if err := needsLevel(g, machine.LevelBackups); err != nil {
-			return nil, err
-		}
-	}
 	if err := r.mayAdminister(); err != nil {
 		return nil, err
 	}
@@ -213,7 +204,7 @@ func recordVerification(r *request, do backupAction) (wire.Message, error) {
 		return runBackupChange(r, do)
 	}
 	control := r.server.control
-	if err := cmp.Or(control.MustLead(), r.mayInspect(">"), needsLevel(control, machine.LevelBackups)); err != nil {
+	if err := cmp.Or(control.MustLead(), r.mayInspect(">")); err != nil {
 		return nil, err
 	}
 	return withBackupStatus(r, do)

@@ -26,8 +26,6 @@ func (k kitsNoted) NoteKit(_ context.Context, _ int64, digest [32]byte) error {
 // The frame reader overwrites a payload with the next frame, while the request is still served in the background.
 func TestBackupRequestOutlivesItsFrame(t *testing.T) {
 	n := newFakeNode(t)
-	n.mail.apply(t, &machine.Raise{Level: machine.Level})
-	n.control.apply(t, &machine.Raise{Level: machine.Level})
 	s, kits := n.server(), kitsNoted{digests: make(chan [32]byte, 1)}
 	s.o.Backups = kits
 	c := connOf(t, s, "operator/admin")

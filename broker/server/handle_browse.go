@@ -37,9 +37,6 @@ func handleBrowse(r *request, m *wire.Browse) (wire.Message, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := needsLevel(b.mail, machine.LevelBrowse); err != nil {
-		return nil, err
-	}
 	if created, ok := m.Created(); ok && created != b.row.CreatedMillis {
 		return nil, refusal(wire.CodeMailboxGone, "the mailbox was deleted and imported again")
 	}
@@ -248,7 +245,7 @@ func (b *browse) openSnapshot() (storage.Reader, io.Closer, error) {
 // leaves it empty, the result is a position_gone failure.
 func (b *browse) buildPage(rows storage.Reader) (wire.Message, error) {
 	g, numbers := b.mail, b.server.numbers
-	log, err := newLogView(rows, b.row, confirmedNow(g), g.Level(), b.IsStrict())
+	log, err := newLogView(rows, b.row, confirmedNow(g), b.IsStrict())
 	if err != nil {
 		return nil, err
 	}
@@ -333,9 +330,6 @@ func (b *browse) positionGoneReply(log *logView, from uint64) (wire.Message, err
 func readUnleasedPiece(r *request, m *wire.PieceGet) (wire.Message, error) {
 	const needs = wire.ActionPeek | wire.ActionStat
 	g, mb, err := r.mailboxByID(m.Mailbox, needs)
-	if err == nil {
-		err = needsLevel(g, machine.LevelBrowse)
-	}
 	if err != nil {
 		return nil, err
 	}

@@ -186,7 +186,7 @@ func handleClockConfirm(r *request, m *wire.ClockConfirm) (wire.Message, error) 
 	}
 	r.group = g
 	now := s.node.NowMillis()
-	err = cmp.Or(g.MustLead(), r.mayAdminister(), needsLevel(g, machine.LevelSetTime))
+	err = cmp.Or(g.MustLead(), r.mayAdminister())
 	if most := confirmTolerance.Milliseconds(); err == nil && (m.TimeMillis < now-most || m.TimeMillis > now+most) {
 		err = refusal(wire.CodePreconditionFailed,
 			"the clocks differ too much: the cluster's time is %s, and this client's time is %s",
@@ -238,26 +238,13 @@ func handleUpgradeFinish(r *request, m *wire.UpgradeFinish) (wire.Message, error
 	})
 }
 
-// raiseLevel raises the feature level of a group and waits for the result. If the audit log only starts at the new
-// level, the event is written afterwards.
+// raiseLevel raises the feature level of a group and waits for the result.
 func raiseLevel(r *request, g Group, level uint8, decide func() error) error {
 	act := r.newAuditEvent(audit.UpgradeFinish, "", "group=%d level=%d", g.ID(), level)
-	do := func() error {
+	return r.runAudited(act, func() error {
 		done := make(awaited, 1)
 		return done.wait(r.proposeIf(decide, g, node.NewCommand((&machine.Raise{Level: level}).Append, done)))
-	}
-	if audits, err := r.server.control.Audits(context.Background()); err != nil {
-		return errNotRecorded
-	} else if audits {
-		return r.runAudited(act, do)
-	}
-	if err := do(); err != nil {
-		return err
-	}
-	if r.server.writeAuditEvent(act) != nil {
-		return node.ErrOutcomeLost // so the client asks again
-	}
-	return nil
+	})
 }
 
 // checkAllNodesSupport returns an error unless all nodes support a feature level.

@@ -23,7 +23,6 @@ func (c *client) pullOne(box wire.MailboxRef, receiver, attempt byte) *wire.Deli
 
 // boxOfThree returns the mailbox a.box of ada, with three messages.
 func (n *fakeNode) boxOfThree(t *testing.T) wire.MailboxRef {
-	n.mail.apply(t, &machine.Raise{Level: 2}, &machine.Raise{Level: 3})
 	box := wire.MailboxRef{Slot: wire.SlotOf("a.box"), ID: n.newBox(t, "ada", "a.box")}
 	n.mail.apply(t, n.sendOf(box.ID, 1, 0), n.sendOf(box.ID, 2, 0))
 	return box

@@ -232,12 +232,7 @@ func handleMailboxEnsure(r *request, m *wire.MailboxEnsure) (wire.Message, error
 		return &e.reply, nil
 	}
 	g, err := r.requireLeader(wire.SlotOf(e.Items[0].Name))
-	switch {
-	case err != nil:
-	case g.Level() < machine.LevelSettings:
-		// Clients then create step by step, so they need not wait even for a new cluster.
-		err = refusal(wire.CodeUnsupported, "the cluster is still initializing, or its upgrade is not finished")
-	case len(e.Lineage) > lineage.MaxBytes:
+	if err == nil && len(e.Lineage) > lineage.MaxBytes {
 		err = errLongLineage
 	}
 	if err != nil {

@@ -33,7 +33,7 @@ var errNotErased = refusal(wire.CodeNotFound, "no such mailbox was erased")
 func handleMailboxErase(r *request, m *wire.MailboxErase) (wire.Message, error) {
 	s := r.server
 	g := s.groupOf(m.Name)
-	if err := mayAdministerLeader(r, machine.LevelErasure); err != nil {
+	if err := mayAdministerLeader(r); err != nil {
 		return nil, err
 	}
 	if erased, err := s.isErased(g.ID(), m.ID); erased || err != nil {

@@ -168,9 +168,6 @@ func (g *peekPage) addMessage(p *storage.Peeked, seq uint64, record []byte,
 // handleImport stores messages from another cluster. Their sequence numbers are that cluster's, and are not shifted.
 func handleImport(r *request, m *wire.Import) (wire.Message, error) {
 	g, err := r.requireLeader(m.Mailbox.Slot)
-	if err == nil {
-		err = needsLevel(g, machine.LevelImport)
-	}
 	if err != nil {
 		return nil, err
 	}
@@ -185,7 +182,7 @@ func handleImport(r *request, m *wire.Import) (wire.Message, error) {
 		return nil, err
 	}
 	command := machine.Import{
-		Principal: r.principal, Mailbox: mb.ID, Source: m.Source, After: m.After, Gaps: g.openGapsOf(m),
+		Principal: r.principal, Mailbox: mb.ID, Source: m.Source, After: m.After, Gaps: openGapsOf(m),
 	}
 	var sessions [][16]byte
 	for i, origin := range m.Origins() {
@@ -200,31 +197,23 @@ func handleImport(r *request, m *wire.Import) (wire.Message, error) {
 	}
 	done := &importDone{group: g, through: mb.Imported.Through}
 	acked, lastErrors, afterGaps, passed := m.Acked(), m.LastErrors(), m.AfterGaps(), m.Passed()
-	if len(acked) > 0 {
-		if err := needsLevel(g, machine.LevelKeep); err != nil {
-			return nil, err
-		}
-	}
 	var tried receipts.Lookups
 	for i := range m.Items {
 		item, err := importItem(r, g, mb, &m.Items[i], sessions, &tried)
 		if err != nil {
 			return nil, err
 		}
-		if g.Level() >= machine.LevelDeadExpiry && hadSenderTTL(&m.Items[i], command.Sessions) {
+		if hadSenderTTL(&m.Items[i], command.Sessions) {
 			item.Dead |= machine.ImportSenderTTL
 		}
-		if g.Level() >= machine.LevelOrderGaps && afterGaps[item.Seq] {
+		if afterGaps[item.Seq] {
 			item.Dead |= machine.ImportAfterGap
 		}
-		if g.Level() >= machine.LevelAdmission && passed[item.Seq] {
+		if passed[item.Seq] {
 			item.Dead |= machine.ImportPassed
 		}
-		if g.Level() >= machine.LevelKeep {
-			noteRetention(&item, &m.Items[i], acked[item.Seq])
-		}
-		if e := lastErrors[item.Seq]; e != nil && g.Level() >= machine.LevelLastError && item.AckedMinutes == 0 &&
-			!item.Link.IsPiece() {
+		noteRetention(&item, &m.Items[i], acked[item.Seq])
+		if e := lastErrors[item.Seq]; e != nil && item.AckedMinutes == 0 && !item.Link.IsPiece() {
 			item.LastError = &storage.LastError{Code: e.Code, AtSeconds: e.AtSeconds, Sealed: string(e.Sealed)}
 		}
 		command.Items = append(command.Items, item)
@@ -236,7 +225,7 @@ func handleImport(r *request, m *wire.Import) (wire.Message, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := r.server.sessions.admitSessions(g, r.principal, mb.ID, len(sessions)-len(stored)); err != nil {
+	if err := r.server.sessions.admitSessions(r.principal, mb.ID, len(sessions)-len(stored)); err != nil {
 		return nil, err
 	}
 	if err := r.chargeRateLimits(mb, m.Inits, m.Items); err != nil {
@@ -274,10 +263,10 @@ func addOpenGaps(info *wire.MailboxInfo, mb *storage.Mailbox, gaps *storage.Gaps
 	}
 }
 
-// openGapsOf returns the open gaps of an import, or nil if it has none that the group can keep.
-func (g *mailGroup) openGapsOf(m *wire.Import) *machine.OpenGaps {
+// openGapsOf returns the open gaps of an import, or nil if it has none.
+func openGapsOf(m *wire.Import) *machine.OpenGaps {
 	version, keys := m.OpenGaps()
-	if len(keys) == 0 || g.Level() < machine.LevelOrderGaps {
+	if len(keys) == 0 {
 		return nil
 	}
 	return &machine.OpenGaps{Version: version, Keys: keys[max(len(keys)-storage.MaxOpenKeys, 0):]}
@@ -366,9 +355,7 @@ type importDone struct {
 // reply builds the reply from the outcome of the import command, and records the mailbox's new deadline.
 func (d *importDone) reply(o *machine.Outcome) wire.Message {
 	reply := &wire.ImportReply{Through: d.through}
-	if d.group.Level() >= machine.LevelWholeImport {
-		reply.SetWhole()
-	}
+	reply.SetWhole()
 	var dropped uint64
 	for _, run := range o.Sends {
 		messages := run.Count

@@ -41,9 +41,7 @@ func resolveReply(c *caller, g *mailGroup, mb *storage.Mailbox) (_ wire.Message,
 		RecordVersion: mb.KeyVersion,
 	}
 	reply.SetHeldMillis(g.clockHoldMillis())
-	if g.Level() >= machine.LevelSQSRules {
-		reply.SetSQSRules()
-	}
+	reply.SetSQSRules()
 	if len(mb.Settings) > 0 {
 		settings := machine.SettingsOf(mb)
 		reply.SetBackOff(settings[machine.SettingBackOff], settings[machine.SettingBackOffMost])
@@ -66,7 +64,7 @@ func resolveReply(c *caller, g *mailGroup, mb *storage.Mailbox) (_ wire.Message,
 		reply.SetExtension(mb.Extension)
 	}
 	if mb.KeyVersion != 0 {
-		addIdentity(c, g, mb, reply)
+		addIdentity(c, mb, reply)
 		reply.Record, err = g.Rows().KeyRecord(mb.Number, mb.KeyVersion)
 		if errors.Is(err, storage.ErrNotFound) {
 			err = refusal(wire.CodeUnavailable, "the mailbox changed while it was being read")
@@ -159,7 +157,7 @@ func handleSessionPut(r *request, m *wire.SessionPut) (wire.Message, error) {
 		err = r.server.mayStore(g)
 	}
 	if err == nil {
-		err = r.server.sessions.admitSessions(g, r.principal, mb.ID, len(m.Inits))
+		err = r.server.sessions.admitSessions(r.principal, mb.ID, len(m.Inits))
 	}
 	if err == nil {
 		err = r.chargeRateLimits(mb, m.Inits, nil)
@@ -211,9 +209,9 @@ func handleSessionGet(r *request, m *wire.SessionGet) (wire.Message, error) {
 
 // addIdentity adds the lineage of the owner's key to a reply. The owner also learns which key may take over the
 // mailbox, because it must know that before it replaces the private keys.
-func addIdentity(c *caller, g *mailGroup, mb *storage.Mailbox, reply *wire.ResolveReply) {
+func addIdentity(c *caller, mb *storage.Mailbox, reply *wire.ResolveReply) {
 	reply.SetLineage(mb.Lineage)
-	if mb.Owner != c.principal || g.Level() < machine.LevelProvenNames {
+	if mb.Owner != c.principal {
 		return
 	}
 	var key [32]byte
@@ -245,7 +243,7 @@ func publishCommand(r *request, g *mailGroup, mb *storage.Mailbox, publish *mach
 	if r.replacement.Key == publish.Identity {
 		command.ReplacesMillis = r.replacement.Millis
 	}
-	if len(steps) == 0 && command.ReplacesMillis == 0 || g.Level() < machine.LevelProvenNames {
+	if len(steps) == 0 && command.ReplacesMillis == 0 {
 		return publish.Append, nil
 	}
 	return command.Append, nil
@@ -315,10 +313,9 @@ var errLongLineage = refusal(wire.CodeBadRequest, "the identity's lineage exceed
 // isEmptyOrigin reports whether an origin is empty. The origin of an imported session contains at most a lineage.
 func isEmptyOrigin(o wire.Origin) bool { return o.Principal == "" && len(o.Lineage) == 0 }
 
-// withOrigin returns the stored form of a session header. Nodes of an older version would deliver the origin as part of
-// the header, so the origin is omitted until the upgrade is finished.
-func (g *mailGroup) withOrigin(o wire.Origin, header []byte) []byte {
-	if isEmptyOrigin(o) || g.Level() < machine.LevelProvenNames {
+// withOrigin returns the stored form of a session header.
+func withOrigin(o wire.Origin, header []byte) []byte {
+	if isEmptyOrigin(o) {
 		return header
 	}
 	b := codec.AppendBytes8([]byte{originMark}, []byte(o.Principal))

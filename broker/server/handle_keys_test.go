@@ -25,7 +25,6 @@ func TestKeyRecordsSkipVersions(t *testing.T) {
 			t.Errorf("%s: %v", why, f.Code)
 		}
 	}
-	n.mail.apply(t, &machine.Raise{Level: 3})
 	refused("without a restore", now)
 	n.mail.apply(t, &machine.Restored{})
 	answer[*wire.Done](c, &m)

@@ -1,9 +1,6 @@
 package server
 
 import (
-	"cmp"
-	"errors"
-
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -14,12 +11,6 @@ var _ = [1]struct{}{}[wire.LabelsBytes-machine.MaxLabelsBytes]
 // handleLabelsGet returns a mailbox's signed labels to anybody who may read the key record that verifies them.
 func handleLabelsGet(r *request, m *wire.LabelsGet) (wire.Message, error) {
 	g, mb, err := r.mailboxByName(m.Name, resolveActions...)
-	// The level is reported before a missing mailbox, so that a client can ask before it creates one. In a new cluster
-	// that still waits for some of its nodes, an existing mailbox has no labels, and its readers need not wait.
-	refused, _ := errors.AsType[*requestError](err)
-	if err == nil && g.Level() > 1 || refused != nil && refused.code == wire.CodeNotFound {
-		err = cmp.Or(needsLevel(g, machine.LevelLabels), err)
-	}
 	if err != nil {
 		return nil, err
 	}
@@ -33,9 +24,6 @@ func handleLabelsPut(r *request, m *wire.LabelsPut) (wire.Message, error) {
 	g, mb, err := r.mailboxByID(m.Mailbox, wire.ActionKeys)
 	if err == nil && mb.Owner != r.principal {
 		err = notOwner("only the owner of the mailbox can change its labels")
-	}
-	if err == nil {
-		err = needsLevel(g, machine.LevelLabels)
 	}
 	if err == nil {
 		err = r.mayStoreKeys(g, mb, len(m.Labels))

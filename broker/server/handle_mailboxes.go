@@ -239,12 +239,12 @@ func handleMailboxSet(r *request, m *wire.MailboxSet) (wire.Message, error) {
 func checkSettingsLevel(g Group, settings []wire.SettingValue) error {
 	for i, v := range settings {
 		level := machine.SettingsLevel(storedSettings(settings[i : i+1]))
-		if g.Level() >= machine.LevelSettings && g.Level() < level {
+		if g.Level() < level {
 			return refusal(wire.CodeUnsupported, "the cluster's upgrade is not finished: %s needs feature level %d",
 				v.Setting, level)
 		}
 	}
-	return needsLevel(g, machine.LevelSettings)
+	return nil
 }
 
 // storedSettings converts the settings of a request into their stored form.
@@ -279,7 +279,7 @@ func newSettingsEvent(r *request, mb *storage.Mailbox, settings []wire.SettingVa
 	if slices.ContainsFunc(settings, func(v wire.SettingValue) bool { return v.Setting == wire.SettingAudit }) {
 		act.Routine = false // It must not be merely counted.
 		on := slices.Contains(settings, wire.SettingValue{Setting: wire.SettingAudit, Value: wire.AuditAccess})
-		if on != machine.Audited(mb) && r.server.control.Level() >= machine.LevelRestore {
+		if on != machine.Audited(mb) {
 			act.Recording = &storage.Recording{Mailbox: mb.ID, CreatedMillis: mb.CreatedMillis, On: on}
 		}
 	}

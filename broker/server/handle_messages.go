@@ -53,7 +53,7 @@ func handleDeadList(r *request, m *wire.DeadList) (wire.Message, error) {
 
 // handleDeadMove requeues or deletes dead letters.
 func handleDeadMove(r *request, m *wire.DeadMove) (wire.Message, error) {
-	c, ranges, err := prepareMessageChange(r, m.Mailbox, wire.ActionManage, machine.LevelDeadLetters, m.Seqs)
+	c, ranges, err := prepareMessageChange(r, m.Mailbox, wire.ActionManage, m.Seqs)
 	if err != nil {
 		return nil, err
 	}
@@ -71,7 +71,7 @@ func handleDeadMove(r *request, m *wire.DeadMove) (wire.Message, error) {
 
 // prepareMessageChange checks a request that names parked messages by sequence number. It returns a change without a
 // command, and the numbers as they are stored.
-func prepareMessageChange(r *request, ref wire.MailboxRef, needs wire.Actions, level uint8, seqs []wire.SeqRange,
+func prepareMessageChange(r *request, ref wire.MailboxRef, needs wire.Actions, seqs []wire.SeqRange,
 ) (change, []machine.SeqRange, error) {
 	g, mb, err := r.mailboxByID(ref, needs)
 	if err != nil {
@@ -85,56 +85,40 @@ func prepareMessageChange(r *request, ref wire.MailboxRef, needs wire.Actions, l
 			return reply
 		},
 	}
-	return c, r.server.numbers.appendRanges(nil, seqs), needsLevel(g, level)
+	return c, r.server.numbers.appendRanges(nil, seqs), nil
 }
 
-// requeue proposes to move dead letters back into their mailbox. The reply counts the messages that have expired and
-// the messages whose TTL is shorter than it was.
+// requeue proposes to move dead letters back into their mailbox. The reply counts the messages that have expired.
 func requeue(r *request, c change, ranges []machine.SeqRange) (wire.Message, error) {
 	g, id := c.group, c.mailbox.ID
-	messages, err := g.readDeadExpiries(c.mailbox, ranges)
+	sealed, err := g.readDeadExpiries(c.mailbox, ranges)
 	if err != nil {
 		return nil, err
 	}
 	g.spared.resetRejects(id, ranges)
-	c.command = (&machine.Move{Principal: r.principal, Mailbox: id, To: machine.MoveReady, Ranges: ranges}).Append
-	restoresTTL := g.Level() >= machine.LevelRequeueTTL
-	if restoresTTL {
-		command := machine.Requeue{Principal: r.principal, Mailbox: id, Ranges: ranges}
-		for _, m := range messages {
-			command.SealedMinutes = append(command.SealedMinutes, m.sealed)
-		}
-		c.command = command.Append
-	}
+	c.command = (&machine.Requeue{Principal: r.principal, Mailbox: id, Ranges: ranges, SealedMinutes: sealed}).Append
 	c.reply = func(o *machine.Outcome) wire.Message {
-		var expired, shortened uint32
+		var expired uint32
+		left := sealed
 		for _, run := range o.Codes {
-			for _, m := range messages[:run.Count] {
-				switch {
-				case run.Code != machine.CodeOK || m.sealed == 0:
-				case int64(m.sealed)*60_000 <= o.TimeMillis:
+			for _, minutes := range left[:run.Count] {
+				if run.Code == machine.CodeOK && minutes != 0 && int64(minutes)*60_000 <= o.TimeMillis {
 					expired++
-				case m.kept < m.sealed && !restoresTTL:
-					shortened++
 				}
 			}
-			messages = messages[run.Count:]
+			left = left[run.Count:]
 		}
 		reply := &wire.LeaseReply{}
-		reply.SetRequeued(expired, shortened)
+		reply.SetRequeued(expired, 0)
 		g.recordSettlement(o, reply)
 		return reply
 	}
 	return r.proposeChange(c)
 }
 
-// deadExpiry contains two times of a dead letter, in Unix minutes: the expiry time in its clear header, and the end of
-// its dead-keep period. Both are 0 for a sequence number without a dead letter.
-type deadExpiry struct{ sealed, kept uint32 }
-
-// readDeadExpiries returns the sealed expiry time and the end of the dead-keep period for each sequence number in
-// ranges.
-func (g *mailGroup) readDeadExpiries(mb *storage.Mailbox, ranges []machine.SeqRange) (all []deadExpiry, err error) {
+// readDeadExpiries returns the sealed expiry time in Unix minutes for each sequence number in ranges, or 0 if it has no
+// dead letter.
+func (g *mailGroup) readDeadExpiries(mb *storage.Mailbox, ranges []machine.SeqRange) (all []uint32, err error) {
 	rows, closer, err := g.Messages()
 	if err != nil {
 		return nil, err
@@ -145,10 +129,10 @@ func (g *mailGroup) readDeadExpiries(mb *storage.Mailbox, ranges []machine.SeqRa
 		if err != nil {
 			return nil, err
 		}
-		times := make([]deadExpiry, r.Count)
+		times := make([]uint32, r.Count)
 		for i := 0; i < len(found) && found[i].Seq-r.First < uint64(r.Count); i++ {
 			d := &found[i]
-			times[d.Seq-r.First] = deadExpiry{g.sealedExpiry(mb, d.Address), d.NotAfterMinutes}
+			times[d.Seq-r.First] = g.sealedExpiry(mb, d.Address)
 		}
 		all = append(all, times...)
 	}
@@ -219,7 +203,7 @@ func handleScheduledCancel(r *request, m *wire.ScheduledCancel) (wire.Message, e
 	if len(m.IDs) > 0 {
 		needs |= wire.ActionSend
 	}
-	c, ranges, err := prepareMessageChange(r, m.Mailbox, needs, machine.LevelDelays, m.Seqs)
+	c, ranges, err := prepareMessageChange(r, m.Mailbox, needs, m.Seqs)
 	if err != nil {
 		return nil, err
 	}
@@ -288,7 +272,7 @@ func handleUploadList(r *request, m *wire.UploadList) (wire.Message, error) {
 
 // handleUploadDiscard deletes unfinished uploads.
 func handleUploadDiscard(r *request, m *wire.UploadDiscard) (wire.Message, error) {
-	c, ranges, err := prepareMessageChange(r, m.Mailbox, wire.ActionManage, machine.LevelUploads, m.Seqs)
+	c, ranges, err := prepareMessageChange(r, m.Mailbox, wire.ActionManage, m.Seqs)
 	if err != nil {
 		return nil, err
 	}

@@ -29,7 +29,7 @@ func handleMetadataGet(r *request, m *wire.MetadataGet) (wire.Message, error) {
 		return nil, err
 	}
 	r.group = g
-	err = cmp.Or(g.MustLead(), r.mayInspectOrIsSelf(m.Principal), needsLevel(g, machine.LevelForget),
+	err = cmp.Or(g.MustLead(), r.mayInspectOrIsSelf(m.Principal),
 		checkPrincipalName(m.Principal))
 	if err != nil {
 		return nil, err
@@ -261,7 +261,7 @@ func (s *metadataSearch) addLedgerEntries(rows storage.Reader) error {
 // handleMetadataErase makes the control group forget a principal, and keeps its statements as past statements. It
 // admits only operators. A certificate that is forgotten gets no warning and no renewal.
 func handleMetadataErase(r *request, m *wire.MetadataErase) (wire.Message, error) {
-	if err := mayAdministerLeader(r, machine.LevelForget); err != nil {
+	if err := mayAdministerLeader(r); err != nil {
 		return nil, err
 	}
 	if !r.isOperator() {

@@ -3,7 +3,6 @@ package server
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"math"
 	"net"
@@ -148,11 +147,8 @@ func handleClusterSet(r *request, m *wire.ClusterSet) (wire.Message, error) {
 	}
 	after, rate := time.Duration(max(m.RepairAfterMillis, 0))*time.Millisecond, max(m.MoveRate, 0)
 	voters, accepts := m.AcceptVoters()
-	if err := needsLevel(r.server.control, machine.LevelLostVoters); accepts && err != nil {
-		return nil, err
-	}
 	zone, setsZone := m.LeaderZone()
-	if err := cmp.Or(checkZone(zone), needsLevel(r.server.control, machine.LevelLeaderZone)); setsZone && err != nil {
+	if err := checkZone(zone); setsZone && err != nil {
 		return nil, err
 	}
 	var details []string
@@ -208,14 +204,7 @@ func changeLayout(r *request, act *machine.Audit, edit node.Edit) (wire.Message,
 		ctx, cancel := context.WithTimeout(context.Background(), layoutTimeout)
 		defer cancel()
 		layouts := r.server.o.Layouts
-		starting, judged := r.server.checkInitialized(), false
-		changes, err := layouts.Try(ctx, func(l *storage.Layout, v *layout.View) (*storage.Layout, error) {
-			judged = true
-			return edit(l, v)
-		})
-		if _, refused := errors.AsType[layout.Refusal](err); refused && !judged && starting != nil {
-			return nil, starting // A new cluster gets its first layout without an operator.
-		}
+		changes, err := layouts.Try(ctx, edit)
 		if changes {
 			err = r.runAudited(act, func() error {
 				if err := r.mayAdminister(); err != nil {
@@ -226,16 +215,4 @@ func changeLayout(r *request, act *machine.Audit, edit node.Edit) (wire.Message,
 		}
 		return &wire.Done{}, err
 	})
-}
-
-// checkInitialized returns a temporary error while one of this node's groups is still at the first feature level.
-func (s *Server) checkInitialized() error {
-	const raised = 2
-	err := needsLevel(s.control, raised)
-	for _, g := range s.mail {
-		if g.Held() {
-			err = cmp.Or(err, needsLevel(g, raised))
-		}
-	}
-	return err
 }

@@ -16,9 +16,6 @@ var prolongFor = 3 * time.Second
 // handleMailboxProlong counts or prolongs the messages that expire before the mailbox's TTL has passed.
 func handleMailboxProlong(r *request, m *wire.MailboxProlong) (wire.Message, error) {
 	g, mb, err := r.mailboxByID(m.Mailbox, wire.ActionManage)
-	if err == nil && !m.CountOnly {
-		err = needsLevel(g, machine.LevelProlong)
-	}
 	if err != nil {
 		return nil, err
 	}

@@ -15,7 +15,6 @@ func TestProlongInSteps(t *testing.T) {
 	n := newFakeNode(t)
 	_, dial := serve(t, n)
 	box := wire.MailboxRef{Slot: wire.SlotOf("a.box"), ID: n.newBox(t, "ada", "a.box")}
-	n.mail.apply(t, &machine.Raise{Level: machine.Level})
 	n.mail.apply(t, &machine.Discard{Mailbox: box.ID, Ranges: []machine.SeqRange{{First: 1, Count: 1}}})
 	setTTL := func(minutes uint64) {
 		ttl := storage.Setting{Number: machine.SettingLife, Value: minutes * 60_000}

@@ -22,9 +22,6 @@ func handleMailboxPurge(r *request, m *wire.MailboxPurge) (wire.Message, error) 
 	if err != nil {
 		return nil, err
 	}
-	if err := needsLevel(g, machine.LevelPurge); err != nil {
-		return nil, err
-	}
 	return r.runJob(r.account.messageLists, func() (wire.Message, error) {
 		p := &purge{request: r, mail: g, mailbox: mb, idempotent: m.Idempotent()}
 		if err := p.countSelected(m.States); err != nil {
@@ -152,8 +149,7 @@ func (p *purge) run() error {
 // forgetDedupIDs frees the deduplication IDs of the purged range, if no message of it stays deliverable.
 func (p *purge) forgetDedupIDs() error {
 	deliverable := storedStates(1<<wire.StateReady | 1<<wire.StateLeased | 1<<wire.StateDelayed | 1<<wire.StateWaiting)
-	if p.states&deliverable != deliverable || p.before <= max(p.state.Features.PurgedBefore, 1) ||
-		p.mail.Level() < machine.LevelSQSRules {
+	if p.states&deliverable != deliverable || p.before <= max(p.state.Features.PurgedBefore, 1) {
 		return nil
 	}
 	forget := machine.ForgetDedup{Mailbox: p.mailbox.ID, Before: p.before}

@@ -17,7 +17,6 @@ func TestPurgeInSteps(t *testing.T) {
 	n := newFakeNode(t)
 	_, dial := serve(t, n)
 	box := wire.MailboxRef{Slot: wire.SlotOf("a.box"), ID: n.newBox(t, "ada", "a.box")}
-	n.mail.apply(t, &machine.Raise{Level: machine.Level})
 	minutes, counter := uint32(n.NowMillis()/60_000)+60, uint64(0)
 	send := func(count int, rules *storage.Rules) {
 		c := &machine.Send{

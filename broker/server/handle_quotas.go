@@ -1,7 +1,6 @@
 package server
 
 import (
-	"cmp"
 	"errors"
 
 	"github.com/sealmq/sealmq/broker/internal/quotas"
@@ -19,7 +18,7 @@ var errQuota = &hinted{
 // handleQuotaSet sets or removes a storage quota. It admits only operators, because a service with the admin permission
 // could lift its own quota.
 func handleQuotaSet(r *request, m *wire.QuotaSet) (wire.Message, error) {
-	switch err := mayAdministerLeader(r, machine.LevelQuotas); {
+	switch err := mayAdministerLeader(r); {
 	case err != nil:
 		return nil, err
 	case !r.isOperator():
@@ -43,7 +42,7 @@ func handleQuotaSet(r *request, m *wire.QuotaSet) (wire.Message, error) {
 // handleQuotaList lists quotas with their usage. Every owner may see its own.
 func handleQuotaList(r *request, m *wire.QuotaList) (wire.Message, error) {
 	s := r.server
-	if err := cmp.Or(r.mayInspectOrIsSelf(m.Only), needsLevel(s.control, machine.LevelQuotas)); err != nil {
+	if err := r.mayInspectOrIsSelf(m.Only); err != nil {
 		return nil, err
 	}
 	return r.runListing([]Group{s.control}, func(func() error) (wire.Message, error) {

@@ -154,7 +154,7 @@ func (c *conn) handleAckReceipts(request uint32, payload []byte) error {
 	command := machine.AckReceipts{
 		Ack: machine.Ack{Principal: c.principal, Mailbox: mb.ID, Lease: m.Lease, Ranges: c.seqRanges(seqs)},
 	}
-	if g.Level() < machine.LevelReceipts || c.server.mayStore(g) != nil || !c.attachReceipts(&command, &m) {
+	if c.server.mayStore(g) != nil || !c.attachReceipts(&command, &m) {
 		return c.proposeSettlement(request, g, mb, command.Ack.Append, leaseAck)
 	}
 	return c.proposeSettlement(request, g, mb, command.Append, leaseAck)

@@ -88,9 +88,6 @@ func mayRenewCertificates(r *request) error {
 // storeRenewal stores a renewed certificate until its holder fetches it. A CA of the cluster must have signed it.
 func storeRenewal(r *request, m *wire.CertificatePut) error {
 	control := r.server.control
-	if err := needsLevel(control, machine.LevelRenewals); err != nil {
-		return err
-	}
 	renewed, err := r.server.o.CheckRenewal(m.Certificate)
 	if err != nil {
 		return refusal(wire.CodeBadRequest, "the certificate was not issued by a CA of this cluster: %s", err)
@@ -114,9 +111,6 @@ func storeRenewal(r *request, m *wire.CertificatePut) error {
 
 // retireCertificate records that the stored certificate for a key is not to be renewed.
 func retireCertificate(r *request, der []byte) error {
-	if err := needsLevel(r.server.control, machine.LevelClientCerts); err != nil {
-		return err
-	}
 	retired, err := pki.ParseCertificateDER(der)
 	if err != nil {
 		return refusal(wire.CodeBadRequest, "this is not the certificate of a service or an operator")

@@ -17,9 +17,6 @@ func handleRetainedDiscard(r *request, m *wire.RetainedDiscard) (wire.Message, e
 	if err == nil && !r.isOwningService(mb) {
 		err = notOwner("only the owner of the mailbox knows which keys are lost")
 	}
-	if err == nil {
-		err = needsLevel(g, machine.LevelKeep)
-	}
 	if err != nil {
 		return nil, err
 	}

@@ -20,9 +20,6 @@ const (
 // handleMailboxRetry ends the delays of some or all messages that wait for a retry.
 func handleMailboxRetry(r *request, m *wire.MailboxRetry) (wire.Message, error) {
 	g, mb, err := r.mailboxByID(m.Mailbox, wire.ActionManage)
-	if err == nil {
-		err = needsLevel(g, machine.LevelRetryNow)
-	}
 	if err != nil {
 		return nil, err
 	}

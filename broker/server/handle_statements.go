@@ -7,7 +7,6 @@ import (
 	"github.com/sealmq/sealmq/broker/internal/names"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
-	"github.com/sealmq/sealmq/internal/audit"
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
@@ -46,7 +45,7 @@ func handleRenewalStatementPut(r *request, m *wire.StatementPut) (wire.Message, 
 // organisation.
 func authorizeStatements(r *request, m *wire.StatementPut) (all []*org.Statement, err error) {
 	control := r.server.control
-	if err := cmp.Or(control.MustLead(), needsLevel(control, machine.LevelStatements)); err != nil {
+	if err := control.MustLead(); err != nil {
 		return nil, err
 	}
 	for _, b := range m.Statements {
@@ -54,8 +53,8 @@ func authorizeStatements(r *request, m *wire.StatementPut) (all []*org.Statement
 		switch {
 		case err != nil:
 			return nil, refusal(wire.CodeBadRequest, "%s", printable(err.Error()))
-		case m.Withdraw && (s.Kind != org.Title && control.Level() < machine.LevelWithdrawals || org.IsPast(b)):
-			return nil, refusal(wire.CodeBadRequest, "only a title can be withdrawn: block a name to end its access")
+		case m.Withdraw && org.IsPast(b):
+			return nil, refusal(wire.CodeBadRequest, "a past statement cannot be withdrawn")
 		case s.Subject == r.principal:
 			err = r.mayInspectOrIsSelf(s.Subject)
 		default:
@@ -80,13 +79,7 @@ func putStatements(r *request, put *statementRequest) (wire.Message, error) {
 	if err != nil {
 		return nil, err
 	}
-	switch {
-	case len(change.Command.Items) == 0:
-	case put.withdraw && !change.Lasting:
-		act := r.newAuditEvent(audit.TitleWithdraw, all[0].Subject, names.EarlyWithdrawalDetail,
-			all[0].Resource, len(all))
-		change.Events = append(change.Events, *act)
-	case !put.withdraw && !r.isOperator():
+	if len(change.Command.Items) > 0 && !put.withdraw && !r.isOperator() {
 		if err := r.server.mayStore(control); err != nil {
 			return nil, err
 		}
@@ -104,8 +97,8 @@ func handleStatementList(r *request, m *wire.StatementList) (wire.Message, error
 	if m.Name == "" {
 		may = r.mayInspect(">")
 	}
-	if err := cmp.Or(may, needsLevel(s.control, machine.LevelStatements)); err != nil {
-		return nil, err
+	if may != nil {
+		return nil, may
 	}
 	return r.runListing([]Group{s.control}, func(func() error) (wire.Message, error) {
 		if asked.Name == "" {
@@ -118,7 +111,7 @@ func handleStatementList(r *request, m *wire.StatementList) (wire.Message, error
 // handleRenewalStatementList lists all statements for an operator who renews certificates.
 func handleRenewalStatementList(r *request, m *wire.StatementList) (wire.Message, error) {
 	control := r.server.control
-	err := cmp.Or(mayRenewCertificates(r), r.checkClusterOpen(), needsLevel(control, machine.LevelStatements))
+	err := cmp.Or(mayRenewCertificates(r), r.checkClusterOpen())
 	if err != nil {
 		return nil, err
 	}

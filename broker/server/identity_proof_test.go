@@ -35,7 +35,6 @@ func TestAnotherIdentityKeyNeedsAProof(t *testing.T) {
 	n := newFakeNode(t)
 	_, dial := serve(t, n)
 	c, box := dial("ada"), wire.MailboxRef{Slot: wire.SlotOf("a.box"), ID: n.newBox(t, "ada", "a.box")}
-	n.mail.apply(t, &machine.Raise{Level: 3})
 	next := func(signer, named identityKey, steps []byte) *wire.KeyRecordPublish {
 		mb, _ := n.mail.Lookup(box.ID)
 		m := &wire.KeyRecordPublish{
@@ -81,19 +80,16 @@ func TestAnotherIdentityKeyNeedsAProof(t *testing.T) {
 	}
 }
 
-// A session comes back with its principal, and its header as it was. Before level 3 nothing new is stored.
+// A session comes back with its principal, and its header as it was.
 func TestSessionsKeepTheirPrincipal(t *testing.T) {
 	n := newFakeNode(t)
 	_, dial := serve(t, n)
 	c, box := dial("ada"), wire.MailboxRef{Slot: wire.SlotOf("a.box"), ID: n.newBox(t, "ada", "a.box")}
-	for i, want := range []string{"", "ada"} {
-		init := append(codec.AppendU32([]byte{1, 0, 0, 0}, uint32(n.NowMillis()/60_000+9)), make([]byte, 1200+i)...)
-		answer[*wire.SessionPutReply](c, &wire.SessionPut{Mailbox: box, Inits: [][]byte{init}})
-		get := &wire.SessionGet{Mailbox: box, IDs: [][16]byte{wire.SessionID(box.ID, init)}}
-		r := answer[*wire.SessionGetReply](c, get)
-		if o := wire.OriginOf(r.Options); o.Principal != want || !bytes.Equal(r.Items[0].Init, init) {
-			t.Errorf("a header of %d bytes from %q, want %q", len(r.Items[0].Init), o.Principal, want)
-		}
-		n.mail.apply(t, &machine.Raise{Level: 3})
+	init := append(codec.AppendU32([]byte{1, 0, 0, 0}, uint32(n.NowMillis()/60_000+9)), make([]byte, 1200)...)
+	answer[*wire.SessionPutReply](c, &wire.SessionPut{Mailbox: box, Inits: [][]byte{init}})
+	get := &wire.SessionGet{Mailbox: box, IDs: [][16]byte{wire.SessionID(box.ID, init)}}
+	r := answer[*wire.SessionGetReply](c, get)
+	if o := wire.OriginOf(r.Options); o.Principal != "ada" || !bytes.Equal(r.Items[0].Init, init) {
+		t.Errorf("a header of %d bytes from %q", len(r.Items[0].Init), o.Principal)
 	}
 }

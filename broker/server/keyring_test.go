@@ -14,7 +14,6 @@ func TestKeyringIsForTheOwner(t *testing.T) {
 	n.control.apply(t, &machine.GrantAdd{
 		Principal: "operator/eve", ID: [8]byte{1}, Subject: "bob", Actions: machine.AllActions, Resource: ">",
 	})
-	n.mail.apply(t, &machine.Raise{Level: machine.Level})
 	box := wire.MailboxRef{Slot: wire.SlotOf("a.box"), ID: n.newBox(t, "ada", "a.box")}
 	owner, other := dial("ada"), dial("bob")
 	set := &wire.MailboxSet{Name: "a.box", ID: box.ID, Settings: []wire.SettingValue{

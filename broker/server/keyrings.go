@@ -83,9 +83,6 @@ func (k keptKeyring) isNeeded(mb *storage.Mailbox, epochs []storage.EpochState, 
 // composeKeyrings returns the content of the keyring row after a put. The state machine compares the version again, so
 // the row cannot change in between.
 func (c *caller) composeKeyrings(g *mailGroup, mb *storage.Mailbox, m *wire.KeyringPut) ([]byte, error) {
-	if g.Level() < machine.LevelKeptKeyrings {
-		return m.Keyring, nil
-	}
 	row, err := g.Rows().Keyring(mb.Number)
 	if err != nil && !errors.Is(err, storage.ErrNotFound) {
 		return nil, err

@@ -56,7 +56,7 @@ func TestReadMeterFollowsTheClient(t *testing.T) {
 func TestPullInParts(t *testing.T) {
 	const stored = wire.PullParts + 3
 	for inParts, want := range map[bool]uint64{false: 1, true: wire.PullParts + 1} {
-		r := newOrderRig(t, machine.LevelOrder)
+		r := newOrderRig(t)
 		for range stored {
 			r.counter++
 			send := r.node.sendOf(r.box.ID, r.counter, 0)

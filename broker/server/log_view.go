@@ -16,15 +16,14 @@ type logView struct {
 	nowMillis int64
 	retention storage.Retention
 	strict    bool // messages that were deleted on purpose count as lost too
-	level     uint8
 	stalls    logStalls
 }
 
-func newLogView(rows storage.Reader, mb *storage.Mailbox, nowMillis int64, level uint8, strict bool) (*logView, error) {
+func newLogView(rows storage.Reader, mb *storage.Mailbox, nowMillis int64, strict bool) (*logView, error) {
 	state, err := rows.MailboxState(mb.Number)
 	v := &logView{
 		rows: rows, number: mb.Number, state: state, nowMillis: nowMillis,
-		retention: machine.RetentionOf(mb, nowMillis), strict: strict, level: level,
+		retention: machine.RetentionOf(mb, nowMillis), strict: strict,
 	}
 	v.stalls = logStalls{rows: rows, mailbox: mb, state: &v.state}
 	return v, err
@@ -41,7 +40,7 @@ func (v *logView) browse(q storage.Query) (found []storage.Peeked, next uint64, 
 
 // checkStall records whether a message has aged out while its ordering key was stalled. isExpired depends on that.
 func (v *logView) checkStall(p *storage.Peeked) error {
-	if v.level < machine.LevelOrderGaps || !v.hasAgedOut(p) {
+	if !v.hasAgedOut(p) {
 		return nil
 	}
 	return v.stalls.noteExpired(p)

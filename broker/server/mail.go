@@ -74,8 +74,8 @@ func (g *mailGroup) wakeFreed(o *machine.Outcome) {
 }
 
 // leasePerKey returns the value of [machine.Lease.PerKey] for a receiver that has asked for n messages of each key.
-func (g *mailGroup) leasePerKey(n uint16) uint16 {
-	if n < 2 || g.Level() < machine.LevelOrder {
+func leasePerKey(n uint16) uint16 {
+	if n < 2 {
 		return 0
 	}
 	return n

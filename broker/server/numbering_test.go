@@ -5,7 +5,6 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -17,7 +16,6 @@ func TestNumbersAfterARestore(t *testing.T) {
 	n.restored = base + 999_999_999
 	_, dial := serve(t, n)
 	box := wire.MailboxRef{Slot: wire.SlotOf("a.box"), ID: n.newBox(t, "ada", "a.box")}
-	n.mail.apply(t, &machine.Raise{Level: 3})
 	c := dial("ada")
 	is := func(what string, got, row uint64) {
 		t.Helper()

@@ -17,18 +17,17 @@ type orderRig struct {
 	t       *testing.T
 	node    *fakeNode
 	server  *Server
-	dial    func(principal string, knows ...wire.Capabilities) *client
+	dial    func(principal string) *client
 	ada     *client
 	box     wire.MailboxRef
 	counter byte
 }
 
-func newOrderRig(t *testing.T, level uint8) *orderRig {
+func newOrderRig(t *testing.T) *orderRig {
 	r := &orderRig{t: t, node: newFakeNode(t)}
-	r.node.mail.apply(t, &machine.Raise{Level: level})
 	r.server, r.dial = serve(t, r.node)
 	r.box = wire.MailboxRef{Slot: wire.SlotOf("a.box"), ID: r.node.newBox(t, "ada", "a.box")} // It has message 1.
-	r.ada = r.dial("ada", wire.ClientCodePredecessor)
+	r.ada = r.dial("ada")
 	r.node.mail.apply(t, &machine.Discard{Mailbox: r.box.ID, Ranges: []machine.SeqRange{{First: 1, Count: 1}}})
 	return r
 }
@@ -156,7 +155,7 @@ func TestFreedKeysWakeReceivers(t *testing.T) {
 			for _, pattern := range []bool{false, true} {
 				t.Run(fmt.Sprintf("%s/keys=%q/pattern=%v", name, keys, pattern), func(t *testing.T) {
 					t.Parallel()
-					r := newOrderRig(t, machine.LevelOrder)
+					r := newOrderRig(t)
 					if r.store(keys); keys == "  " {
 						r.set(wire.SettingOrder, wire.OrderStrict)
 					}
@@ -173,7 +172,7 @@ func TestFreedKeysWakeReceivers(t *testing.T) {
 }
 
 func TestHeldKeysAreExplained(t *testing.T) {
-	r := newOrderRig(t, machine.LevelOrder)
+	r := newOrderRig(t)
 	r.store("aaab")
 	d := r.pull(2, "2 5 3")
 	r.kill(d)
@@ -212,7 +211,7 @@ func (g lostBody) Body(a storage.Address) ([]byte, error) {
 }
 
 func TestUnreadableBodyIsNotOvertaken(t *testing.T) {
-	r := newOrderRig(t, machine.LevelOrder)
+	r := newOrderRig(t)
 	r.store("a")
 	g := &mailGroup{Mail: lostBody{r.node.mail, r.node.mail.Status().Applied}, server: r.server}
 	r.store("bab")
@@ -263,25 +262,10 @@ func (r *orderRig) sendKeys(c *client, keys, want string) {
 }
 
 func TestRefusedMessageIsNotOvertaken(t *testing.T) {
-	r := newOrderRig(t, machine.LevelOrder)
+	r := newOrderRig(t)
 	r.sendKeys(r.ada, "aAb a", "ok clock_skew ok ok predecessor_failed")
 	r.set(wire.SettingOrder, wire.OrderStrict)
 	r.sendKeys(r.ada, " A ", "ok clock_skew predecessor_failed")
 	r.set(wire.SettingMaxMessages, 5)
 	r.sendKeys(r.ada, "   ", "ok full predecessor_failed")
-	r.sendKeys(r.dial("ada"), "  ", "full overloaded") // A released client retries both.
-}
-
-func TestOrderNeedsItsLevel(t *testing.T) {
-	r := newOrderRig(t, machine.LevelOrder-1)
-	r.sendKeys(r.ada, "a ", "unsupported ok")
-	r.pull(8, "2")
-	for _, setting := range []wire.Setting{wire.SettingOrder, wire.SettingOnDead} {
-		f := answer[*wire.Failure](r.ada, &wire.MailboxSet{
-			Name: "a.box", ID: r.box.ID, Settings: []wire.SettingValue{{Setting: setting, Value: 1}},
-		})
-		if f.Code != wire.CodeUnsupported || !strings.Contains(f.Detail, "upgrade is not finished") {
-			t.Errorf("%v: %+v", setting, f)
-		}
-	}
 }

@@ -11,24 +11,21 @@ import (
 )
 
 func TestNewLeaderGivesLeasesAGrace(t *testing.T) {
-	for level, kept := range map[uint8]uint64{machine.LevelGrace - 1: 0, machine.LevelGrace: 1} {
-		n := newFakeNode(t)
-		box := n.newBox(t, "p", "b")
-		n.mail.apply(t, &machine.Raise{Level: level})
-		n.mail.apply(t, &machine.Lease{Principal: "p", Mailbox: box, Lease: [8]byte{4}, MaxMessages: 1})
-		n.millis.Add(60_000)
-		g := n.server().mail[0]
-		g.handleLeaderChange(true)
-		g.search.work.Wait()
-		for _, want := range []uint64{kept, 0} {
-			if err := g.expireMailbox(box, n.NowMillis()); err != nil || g.WriteOut() != nil {
-				t.Fatal(err)
-			}
-			if s, err := g.Rows().MailboxState(1); err != nil || s.Leased != want {
-				t.Errorf("level %d: %d are leased instead of %d: %v", level, s.Leased, want, err)
-			}
-			n.millis.Add(machine.GraceMillis)
+	n := newFakeNode(t)
+	box := n.newBox(t, "p", "b")
+	n.mail.apply(t, &machine.Lease{Principal: "p", Mailbox: box, Lease: [8]byte{4}, MaxMessages: 1})
+	n.millis.Add(60_000)
+	g := n.server().mail[0]
+	g.handleLeaderChange(true)
+	g.search.work.Wait()
+	for _, want := range []uint64{1, 0} {
+		if err := g.expireMailbox(box, n.NowMillis()); err != nil || g.WriteOut() != nil {
+			t.Fatal(err)
 		}
+		if s, err := g.Rows().MailboxState(1); err != nil || s.Leased != want {
+			t.Errorf("%d are leased instead of %d: %v", s.Leased, want, err)
+		}
+		n.millis.Add(machine.GraceMillis)
 	}
 }
 
@@ -45,7 +42,6 @@ func TestLeaseOutlastsAnOutageOfTheControlGroup(t *testing.T) {
 
 func checkLeaseOutlasts(t *testing.T, n *fakeNode, outage *atomic.Bool) {
 	box := n.newBox(t, "p", "b")
-	n.mail.apply(t, &machine.Raise{Level: machine.LevelGrace})
 	n.mail.apply(t, &machine.Lease{Principal: "p", Mailbox: box, Lease: [8]byte{4}, MaxMessages: 1})
 	g := n.server().mail[0]
 	g.handleLeaderChange(true)

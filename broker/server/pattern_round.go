@@ -172,7 +172,7 @@ func (r *patternRound) planClaims() {
 func (r *patternRound) proposeLeases() {
 	p := r.receiver
 	r.command = machine.Lease{Principal: p.conn.principal, Receiver: p.id, LeaseMillis: p.lease}
-	r.command.PerKey = p.group.leasePerKey(p.perKey)
+	r.command.PerKey = leasePerKey(p.perKey)
 	r.lookups = p.group.LookupVersion()
 	rand.Read(r.command.Lease[:])
 	command := node.NewCommand(r.appendNextLease, r)
@@ -195,7 +195,7 @@ func (r *patternRound) proposeLeases() {
 // sets how the expiry of their lease counts.
 func (r *patternRound) authorizeClaims() error {
 	p := r.receiver
-	grants, level := p.conn.server.control.Grants(), p.group.Level()
+	grants := p.conn.server.control.Grants()
 	if !p.conn.server.control.Fresh() {
 		return errStale
 	}
@@ -210,12 +210,6 @@ func (r *patternRound) authorizeClaims() error {
 		default:
 			p.group.patterns.recordLease(c.match, c.messages, nil)
 			continue
-		}
-		if level < machine.LevelWorkers {
-			c.workers = 0
-		}
-		if level < machine.LevelBlame {
-			c.blame = storage.BlameUnknown
 		}
 		kept = append(kept, c)
 	}

@@ -9,7 +9,6 @@ import (
 
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/broker/internal/question"
-	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
@@ -62,12 +61,6 @@ func (g *mailGroup) IsLocal() bool {
 	return g.Held() && (g.MustLead() == nil || slices.Contains(s.node.Placement(g.ID()).Voters, s.o.Node))
 }
 
-// canAskPeers reports whether all nodes answer questions. A group reaches that level only when every node supports it.
-func (s *Server) canAskPeers() bool {
-	reached := func(g *mailGroup) bool { return g.Held() && g.Level() >= machine.LevelReceipts }
-	return s.control.Level() >= machine.LevelReceipts || slices.ContainsFunc(s.mail, reached)
-}
-
 // AnswerOrAsk answers a question from this node's replica if the group is local, and asks another node otherwise.
 func (g *mailGroup) AnswerOrAsk(ctx context.Context, within time.Duration, q peerrpc.Call) error {
 	if g.IsLocal() {
@@ -81,15 +74,13 @@ func (g *mailGroup) AnswerOrAsk(ctx context.Context, within time.Duration, q pee
 // AskPeer gets the answer from the group's leader, or else from another node that holds the group. Every failure has
 // the code unavailable.
 func (g *mailGroup) AskPeer(ctx context.Context, within time.Duration, q peerrpc.Call) error {
-	if g.server.canAskPeers() {
-		ctx, cancel := context.WithTimeout(ctx, within)
-		defer cancel()
-		if encoded, err := g.Ask(ctx, peerrpc.AppendRequest(nil, q)); err == nil {
-			if err = peerrpc.Decode(encoded, q.ReplyFields); err == nil {
-				return nil
-			}
-			g.server.repeated.Error("cannot decode the answer of another node", "group", g.ID(), "err", err)
+	ctx, cancel := context.WithTimeout(ctx, within)
+	defer cancel()
+	if encoded, err := g.Ask(ctx, peerrpc.AppendRequest(nil, q)); err == nil {
+		if err = peerrpc.Decode(encoded, q.ReplyFields); err == nil {
+			return nil
 		}
+		g.server.repeated.Error("cannot decode the answer of another node", "group", g.ID(), "err", err)
 	}
 	return refusal(wire.CodeUnavailable, "no node that holds mail group %d can answer for it", g.ID())
 }

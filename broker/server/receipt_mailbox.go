@@ -59,7 +59,7 @@ func (t receiptMailbox) sealSessionItem(ctx context.Context, s *wire.SessionRef,
 	if err != nil {
 		return machine.SessionItem{}, err
 	}
-	sealed, err := t.group.server.receipts.SealHeader(ctx, t.target(), s.ID, t.group.withOrigin(o, s.Init))
+	sealed, err := t.group.server.receipts.SealHeader(ctx, t.target(), s.ID, withOrigin(o, s.Init))
 	return machine.SessionItem{ID: s.ID, NotAfterMinutes: notAfter, Header: sealed}, err
 }
 
@@ -97,8 +97,8 @@ func (q *resolveQuestion) answer(ctx context.Context, g *mailGroup) error {
 		return err
 	}
 	q.reply, err = resolveReply(&caller{server: g.server}, g, to)
-	if reply, ok := q.reply.(*wire.ResolveReply); ok && g.Level() >= machine.LevelAdmission {
-		reply.TTLMillis = uint64(sealedTTL(to).Milliseconds()) // Older nodes drop a receipt with more than 14 days.
+	if reply, ok := q.reply.(*wire.ResolveReply); ok {
+		reply.TTLMillis = uint64(sealedTTL(to).Milliseconds())
 	}
 	return err
 }

@@ -116,9 +116,9 @@ func (r *receiver) startRound(round, share uint64) uint64 {
 		r.endRound(false)
 		return 0
 	}
-	if r.group.Level() >= machine.LevelWorkers && !r.conn.mayAck(r.row) {
+	if !r.conn.mayAck(r.row) {
 		command.Workers = storage.NoneAtWork // or it could kill messages by letting leases end
-	} else if r.group.Level() >= machine.LevelBlame {
+	} else {
 		command.Blame = storage.BlameShared
 		if r.isolates {
 			command.Blame = storage.BlameNone
@@ -191,15 +191,12 @@ func (r *receiver) prepareRound(round, share uint64) (command *machine.Lease, he
 	if len(r.held) > 0 {
 		return nil, r.takeHeldBatch()
 	}
-	epochs, workers := r.epochs[r.turn%len(r.epochs)], r.workers
-	if r.group.Level() < machine.LevelWorkers {
-		workers = 0
-	}
+	epochs := r.epochs[r.turn%len(r.epochs)]
 	return &machine.Lease{
 		Mailbox: r.mailbox.ID, Principal: r.conn.principal, Receiver: r.id, Attempt: r.attempt,
 		MaxMessages: allowed, MaxBytes: uint64(r.bytes),
-		EpochLow: epochs.low, EpochHigh: epochs.high, LeaseMillis: r.lease, Workers: workers,
-		PerKey: r.group.leasePerKey(r.perKey), Rules: r.rules,
+		EpochLow: epochs.low, EpochHigh: epochs.high, LeaseMillis: r.lease, Workers: r.workers,
+		PerKey: leasePerKey(r.perKey), Rules: r.rules,
 	}, nil
 }
 

@@ -102,8 +102,7 @@ func findReplyTTL(item *wire.SendItem, out *machine.SendItem, mb *storage.Mailbo
 
 // mayReserve reports whether a delay would hide a reply for just its time, and a lease could end that.
 func (g *mailGroup) mayReserve(mb *storage.Mailbox) bool {
-	return g.Level() >= machine.LevelReservations && !machine.Strict(mb) && !machine.LimitsDeliveries(mb) &&
-		g.TimeState().Held == 0
+	return !machine.Strict(mb) && !machine.LimitsDeliveries(mb) && g.TimeState().Held == 0
 }
 
 // reserveReplies gives a delay to the items of a command that have a route, and returns their reservations. The command

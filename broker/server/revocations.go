@@ -66,7 +66,7 @@ func buildRevocations(r *request, m *wire.KeyRevoke) (commands []machine.KeyRevo
 // checkRevocation returns an error unless the caller is an operator that may revoke the keys, and the successor, if
 // there is one, is a signed name of the subject for a key that stays valid.
 func checkRevocation(r *request, m *wire.KeyRevoke) error {
-	if err := cmp.Or(mayAdministerLeader(r, machine.LevelRevocations), checkPrincipalName(m.Subject)); err != nil {
+	if err := cmp.Or(mayAdministerLeader(r), checkPrincipalName(m.Subject)); err != nil {
 		return err
 	}
 	switch {

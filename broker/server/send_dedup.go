@@ -30,8 +30,6 @@ func (c *conn) checkDedup(g *mailGroup, item *wire.SendItem, mb *storage.Mailbox
 	case !ok:
 	case len(id) != len(item.Header.ID) || item.Keyed || link != nil:
 		return wire.CodeBadRequest
-	case g.Level() < machine.LevelSQSRules:
-		return itemCode(needsLevel(g, machine.LevelSQSRules))
 	case !g.MayRememberDedupID(mb, c.principal, [16]byte(id)):
 		return wire.CodeOverloaded
 	}

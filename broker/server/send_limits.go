@@ -6,7 +6,6 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -224,9 +223,9 @@ type sessionsOf struct {
 
 // admitSessions counts a principal's new sessions in a mailbox against their rate limit, and returns an error if they
 // exceed it.
-func (r *sessionRates) admitSessions(g Group, principal string, mailbox [16]byte, sessions int) error {
-	if sessions == 0 || g.Level() < machine.LevelHeadersByNeed {
-		return nil // the machine has a limit of its own
+func (r *sessionRates) admitSessions(principal string, mailbox [16]byte, sessions int) error {
+	if sessions == 0 {
+		return nil
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -20,8 +20,7 @@ var (
 	errOutdatedTTL = refusal(wire.CodeMailboxGone, "the mailbox has another TTL: resolve its name again")
 )
 
-// otherTTLFrom is the error in an expiry time from which another TTL is a likelier cause than a wrong clock. Resolving
-// the name repairs both, but Go clients up to 0.4.0 do not do that after clock_skew.
+// otherTTLFrom is the error in an expiry time from which another TTL is a likelier cause than a wrong clock.
 const otherTTLFrom = 12 * time.Hour
 
 // sealingTerms are what one version of a mailbox's row requires of a connection.
@@ -50,7 +49,7 @@ func (c *conn) checkUpToDate(u *mailboxAccess, m *wire.Send, nowMinutes uint32) 
 		switch item := &m.Items[i]; {
 		case item.Header.Epoch < u.terms.firstEpoch:
 			return errOutdatedKey
-		case c.hasOutdatedTTL(item, ttl, u.terms, nowMinutes):
+		case hasOutdatedTTL(item, ttl, u.terms, nowMinutes):
 			return errOutdatedTTL
 		}
 	}
@@ -58,7 +57,7 @@ func (c *conn) checkUpToDate(u *mailboxAccess, m *wire.Send, nowMinutes uint32) 
 }
 
 // hasOutdatedTTL reports whether the sender would date a message differently if it resolved the mailbox now.
-func (c *conn) hasOutdatedTTL(item *wire.SendItem, ttl time.Duration, terms sealingTerms, nowMinutes uint32) bool {
+func hasOutdatedTTL(item *wire.SendItem, ttl time.Duration, terms sealingTerms, nowMinutes uint32) bool {
 	const tolerance = clockSkewMinutes * time.Minute
 	sealedFor := time.Duration(int64(item.Header.NotAfterMinutes)-int64(nowMinutes)) * time.Minute
 	isLong := sealedFor > timeToLive+tolerance
@@ -69,9 +68,7 @@ func (c *conn) hasOutdatedTTL(item *wire.SendItem, ttl time.Duration, terms seal
 	if isLong {
 		return off > otherTTLFrom
 	}
-	// Other senders may be unable to use more than 14 days.
-	supportsLong := c.clientCapabilities&wire.ClientLongTTL != 0 || item.Life() != 0
-	return supportsLong && sealedFor >= timeToLive-tolerance && off > tolerance
+	return sealedFor >= timeToLive-tolerance && off > tolerance
 }
 
 // findFirstEpoch returns the lowest epoch of a mailbox's key record. It returns that of the previous record instead if
@@ -95,8 +92,8 @@ func (c *conn) findFirstEpoch(g *mailGroup, mb *storage.Mailbox) (uint32, error)
 	before, count := lineage.RecordEpochs(records[1])
 	// A clock that is behind cannot use the record of a weekly rotation at once.
 	rotated := first < before+count
-	// After a rekey, the owner's own hosts wait for the new key, and the oldest clients for a person to accept it.
-	waits := c.principal == mb.Owner || c.clientCapabilities&wire.ClientCodePredecessor == 0
+	// After a rekey, the owner's own hosts wait for the new key.
+	waits := c.principal == mb.Owner
 	if rotated || waits && count > 0 && len(mb.Lineage) > 0 && !lineage.SignedRecord(mb.Identity, records[1]) {
 		return min(first, before), nil
 	}

@@ -13,17 +13,15 @@ func TestOutdatedTTL(t *testing.T) {
 	const day = 24 * time.Hour
 	for name, r := range map[string]struct {
 		sealed, own, mailbox time.Duration
-		knows                wire.Capabilities
 		unsigned, want       bool
 	}{
 		"unchanged":          {sealed: 30 * day, mailbox: 30 * day},
 		"wrong clock":        {sealed: 30*day + time.Hour, mailbox: 30 * day},
 		"raised":             {sealed: 30 * day, mailbox: 31 * day, want: true},
 		"reset":              {sealed: 30 * day, mailbox: 14 * day, unsigned: true, want: true},
-		"first raised":       {sealed: 14 * day, mailbox: 30 * day, knows: wire.ClientLongTTL, want: true},
-		"older client":       {sealed: 14 * day, mailbox: 30 * day},
-		"former signature":   {sealed: 14 * day, mailbox: 30 * day, knows: wire.ClientLongTTL, unsigned: true},
-		"own TTL":            {sealed: 14 * day, own: 14 * day, mailbox: 30 * day, knows: wire.ClientLongTTL},
+		"first raised":       {sealed: 14 * day, mailbox: 30 * day, want: true},
+		"former signature":   {sealed: 14 * day, mailbox: 30 * day, unsigned: true},
+		"own TTL":            {sealed: 14 * day, own: 14 * day, mailbox: 30 * day},
 		"own TTL, shortened": {sealed: 14 * day, own: 20 * day, mailbox: 30 * day, want: true},
 		"own TTL, too long":  {sealed: 30 * day, own: 40 * day, mailbox: 30 * day},
 	} {
@@ -31,9 +29,7 @@ func TestOutdatedTTL(t *testing.T) {
 		if r.own > 0 {
 			item.SetLife(r.own)
 		}
-		c := new(conn)
-		c.clientCapabilities = r.knows
-		if got := c.hasOutdatedTTL(&item, r.mailbox, sealingTerms{longTTL: !r.unsigned}, 0); got != r.want {
+		if got := hasOutdatedTTL(&item, r.mailbox, sealingTerms{longTTL: !r.unsigned}, 0); got != r.want {
 			t.Errorf("%s: outdated is %v", name, got)
 		}
 	}

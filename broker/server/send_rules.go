@@ -3,7 +3,6 @@ package server
 import (
 	"errors"
 
-	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -33,9 +32,6 @@ func (g *mailGroup) rulesOf(h *wire.ClearHeader) (*storage.Rules, error) {
 	}
 	if rules == (storage.Rules{}) && h.Needs()&(wire.CapPriority|wire.CapReceipts) == 0 {
 		return nil, nil
-	}
-	if err := needsLevel(g, machine.LevelRules); err != nil {
-		return nil, err
 	}
 	if l, ok := h.Link(); ok && l.Piece || rules == (storage.Rules{}) {
 		return nil, nil

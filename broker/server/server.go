@@ -141,7 +141,6 @@ type Control interface {
 	KeepCertificate(context.Context, *machine.CertificateSeen) (machine.Code, error)
 	KeepStatements(context.Context, *machine.StatementPut) (machine.Code, error)
 	Audit() *machine.AuditState
-	Audits(context.Context) (bool, error)
 	Record(context.Context, *machine.Audit) (machine.Code, error)
 	Fresh() bool
 	Changed() <-chan struct{}

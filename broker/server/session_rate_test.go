@@ -4,23 +4,16 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/sealmq/sealmq/broker/machine"
 )
 
 // 10,000 replicas of a service start at once. After that each principal has a rate, and no other one has to wait for
 // it.
 func TestSessionRates(t *testing.T) {
-	n := newFakeNode(t)
 	var rates sessionRates
-	if err := rates.admitSessions(n.mail, "ada", [16]byte{1}, 20_000); err != nil {
-		t.Errorf("before the upgrade is finished: %v", err)
-	}
-	n.mail.apply(t, &machine.Raise{Level: machine.Level})
 	synctest.Test(t, func(t *testing.T) {
 		may := func(principal string, mailbox byte) int {
 			for i := range 20_000 {
-				if rates.admitSessions(n.mail, principal, [16]byte{mailbox}, 1) != nil {
+				if rates.admitSessions(principal, [16]byte{mailbox}, 1) != nil {
 					return i
 				}
 			}

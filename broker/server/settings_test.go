@@ -26,7 +26,7 @@ func TestNumbersOfReasons(t *testing.T) {
 	}
 }
 
-// A mailbox has settings once all nodes know them, and says what it has.
+// A mailbox has settings, and says what it has.
 func TestMailboxSet(t *testing.T) {
 	n := newFakeNode(t)
 	_, dial := serve(t, n)
@@ -38,14 +38,6 @@ func TestMailboxSet(t *testing.T) {
 	short, long := wire.SettingValue{Setting: wire.SettingLife, Value: 1}, hour
 	long.Value *= 24 * 60
 	odd := wire.SettingValue{Setting: wire.SettingPause, Value: 4}
-	if f := answer[*wire.Failure](owner, set(hour)); f.Code != wire.CodeUnavailable {
-		t.Errorf("in a new cluster: %v", f.Code)
-	}
-	n.mail.apply(t, &machine.Raise{Level: 2})
-	if f := answer[*wire.Failure](owner, set(hour)); f.Code != wire.CodeUnsupported {
-		t.Errorf("during an upgrade: %v", f.Code)
-	}
-	n.mail.apply(t, &machine.Raise{Level: 3})
 	answer[*wire.Done](owner, set(hour, wire.SettingValue{Setting: wire.SettingMaxMessages, Value: 7}))
 	info := answer[*wire.MailboxInfo](owner, &wire.MailboxShow{Name: "a.box"})
 	if s := info.Settings(); len(s) != 22 || s[0] != hour || s[3].Value != 7 || s[2].Value != 20 {
@@ -73,13 +65,13 @@ func TestMailboxSet(t *testing.T) {
 	}
 }
 
-// A paused mailbox takes nothing and gives nothing, and says so to clients that know the word.
+// A paused mailbox takes nothing and gives nothing, and says so.
 func TestPausedMailbox(t *testing.T) {
 	n := newFakeNode(t)
 	s, dial := serve(t, n)
 	box := wire.MailboxRef{Slot: wire.SlotOf("a.box"), ID: n.newBox(t, "ada", "a.box")}
 	both := []storage.Setting{{Number: machine.SettingPause, Value: machine.PauseSending | machine.PauseReceiving}}
-	n.mail.apply(t, &machine.Raise{Level: 3}, &machine.MailboxSet{Principal: "ada", Mailbox: box.ID, Settings: both})
+	n.mail.apply(t, &machine.MailboxSet{Principal: "ada", Mailbox: box.ID, Settings: both})
 	header := wire.ClearHeader{
 		Type: wire.BodySealed, Session: [16]byte{2}, ID: wire.CountedID([8]byte{7}, 1),
 		NotAfterMinutes: uint32(n.NowMillis()/60_000) + uint32(timeToLive.Minutes()),
@@ -88,15 +80,13 @@ func TestPausedMailbox(t *testing.T) {
 		Mailbox: box, Producer: [8]byte{7}, LowestUnanswered: 1, Sessions: []wire.SessionRef{{ID: [16]byte{2}}},
 		Items: []wire.SendItem{{Header: header, Sealed: make([]byte, wire.SealedMinBytes)}},
 	}
-	old, known := dial("ada"), dial("ada", wire.ClientCodePaused)
-	for c, want := range map[*client]wire.Code{old: wire.CodeFull, known: wire.CodePaused} {
-		r := answer[*wire.SendReply](c, send)
-		if len(r.Runs) != 1 || r.Runs[0].Code != want || r.RetryAfterMillis == 0 {
-			t.Errorf("a send is answered %+v, want %v", r, want)
-		}
+	c, waiter := dial("ada"), dial("ada")
+	r := answer[*wire.SendReply](c, send)
+	if len(r.Runs) != 1 || r.Runs[0].Code != wire.CodePaused || r.RetryAfterMillis == 0 {
+		t.Errorf("a send is answered %+v", r)
 	}
 	pull := &wire.Pull{Mailbox: box, Receiver: [16]byte{1}, MaxMessages: 1, MaxBytes: 1 << 20, EpochHigh: 1<<32 - 1}
-	if d := answer[*wire.Deliver](old, pull); len(d.Items) != 0 || d.Empty() != wire.EmptyPaused {
+	if d := answer[*wire.Deliver](c, pull); len(d.Items) != 0 || d.Empty() != wire.EmptyPaused {
 		t.Errorf("a pull gets %d messages, because %q", len(d.Items), d.Empty())
 	}
 	// Whoever waits gets the message as soon as receiving goes on.
@@ -104,7 +94,7 @@ func TestPausedMailbox(t *testing.T) {
 	go func() {
 		later := *pull
 		later.Receiver, later.WaitMillis = [16]byte{2}, wire.WaitMillis
-		waiting <- answer[*wire.Deliver](known, &later)
+		waiting <- answer[*wire.Deliver](waiter, &later)
 	}()
 	for waits, began := false, time.Now(); !waits; time.Sleep(time.Millisecond) {
 		if time.Since(began) > time.Minute {
@@ -116,19 +106,19 @@ func TestPausedMailbox(t *testing.T) {
 			waits = !r.busy && r.emptyReason == wire.EmptyPaused // it has asked, and got nothing
 		})
 	}
-	answer[*wire.Done](old, &wire.MailboxSet{Name: "a.box", ID: box.ID,
+	answer[*wire.Done](c, &wire.MailboxSet{Name: "a.box", ID: box.ID,
 		Settings: []wire.SettingValue{{Setting: wire.SettingPause}}})
 	if d := <-waiting; len(d.Items) != 1 {
 		t.Errorf("then %d messages come, because %q", len(d.Items), d.Empty())
 	}
-	if d := answer[*wire.Deliver](old, pull); d.Empty() != wire.EmptyLeased {
+	if d := answer[*wire.Deliver](c, pull); d.Empty() != wire.EmptyLeased {
 		t.Errorf("then nothing comes because %q", d.Empty())
 	}
 }
 
 // The level of a group is raised for those that may, once all nodes know it.
 func TestUpgradeFinish(t *testing.T) {
-	n := newFakeNode(t)
+	n := newFakeNodeAt(t, machine.Level-1)
 	_, dial := serve(t, n)
 	c := dial("ada")
 	finish := &wire.UpgradeFinish{Group: 1, Level: machine.Level}
@@ -164,7 +154,6 @@ func TestLifeOfAMessage(t *testing.T) {
 	n := newFakeNode(t)
 	_, dial := serve(t, n)
 	box := wire.MailboxRef{Slot: wire.SlotOf("a.box"), ID: n.newBox(t, "ada", "a.box")}
-	n.mail.apply(t, &machine.Raise{Level: 3})
 	minutes := uint32(n.NowMillis() / 60_000)
 	item := func(counter uint64, life uint32) wire.SendItem {
 		return wire.SendItem{Sealed: make([]byte, wire.SealedMinBytes), Header: wire.ClearHeader{
@@ -198,8 +187,7 @@ func TestDeadMessages(t *testing.T) {
 	_, dial := serve(t, n)
 	id := n.newBox(t, "ada", "a.box")
 	box := wire.MailboxRef{Slot: wire.SlotOf("a.box"), ID: id}
-	n.mail.apply(t, &machine.Raise{Level: 3},
-		&machine.Lease{Principal: "ada", Mailbox: id, Lease: [8]byte{4}, MaxMessages: 1, MaxBytes: 1 << 20},
+	n.mail.apply(t, &machine.Lease{Principal: "ada", Mailbox: id, Lease: [8]byte{4}, MaxMessages: 1, MaxBytes: 1 << 20},
 		&machine.Nack{Principal: "ada", Mailbox: id, Lease: [8]byte{4}, Reason: machine.NackBadSeal,
 			Ranges: []machine.SeqRange{{First: 1, Count: 1}}})
 	owner, other := dial("ada"), dial("bob")
@@ -261,14 +249,6 @@ func TestDelayedMessages(t *testing.T) {
 		return codes
 	}
 	due := n.NowMillis() + 10_000
-	if codes := send(item(1, due)); codes[0] != wire.CodeUnavailable {
-		t.Errorf("in a new cluster: %v", codes)
-	}
-	n.mail.apply(t, &machine.Raise{Level: 2})
-	if codes := send(item(1, due)); codes[0] != wire.CodeUnsupported {
-		t.Errorf("before the upgrade is finished: %v", codes)
-	}
-	n.mail.apply(t, &machine.Raise{Level: 3})
 	odd, late := item(1, due), item(1, due+20*24*3_600_000)
 	odd.SetDue(due + 120_000)
 	if codes := send(odd, late, item(1, due), item(2, due+1), item(3, due+2)); !slices.Equal(codes,
@@ -308,13 +288,12 @@ func TestDelayedMessages(t *testing.T) {
 	}
 }
 
-// When a receiver is lost, only the messages that it was handling have failed.
+// When a receiver is lost, all its messages are delivered again, and each has had an attempt.
 func TestLostReceiver(t *testing.T) {
 	n := newFakeNode(t)
 	_, dial := serve(t, n)
 	id := n.newBox(t, "ada", "a.box")
 	box := wire.MailboxRef{Slot: wire.SlotOf("a.box"), ID: id}
-	n.mail.apply(t, &machine.Raise{Level: 3})
 	c := dial("ada")
 	for i := range uint64(4) {
 		it := wire.SendItem{Sealed: make([]byte, wire.SealedMinBytes), Header: wire.ClearHeader{
@@ -337,7 +316,7 @@ func TestLostReceiver(t *testing.T) {
 	for _, item := range answer[*wire.Deliver](c, pull).Items {
 		attempts = append(attempts, item.Attempts)
 	}
-	if !slices.Equal(attempts, []uint32{2, 2, 1, 1, 1}) {
+	if !slices.Equal(attempts, []uint32{2, 2, 2, 2, 2}) {
 		t.Errorf("the messages come for the %v time", attempts)
 	}
 }

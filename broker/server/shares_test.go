@@ -255,12 +255,8 @@ func TestKeyRecordsFillNoDisk(t *testing.T) {
 		}
 		return kept
 	}
-	if kept := publish(10); kept != 10 {
-		t.Errorf("%d records before the upgrade is finished, when older nodes keep all", kept)
-	}
-	n.mail.apply(t, &machine.Raise{Level: machine.Level})
-	if kept := publish(30); kept != 10 {
-		t.Errorf("they grow to %d", kept)
+	if kept := publish(40); kept != 8 {
+		t.Errorf("%d records are kept", kept)
 	}
 	n.full.Store(true)
 	c, renewed := connOf(t, n.server(), "ada"), 0
@@ -274,7 +270,7 @@ func TestKeyRecordsFillNoDisk(t *testing.T) {
 
 func TestGrantLimits(t *testing.T) {
 	n := newFakeNode(t)
-	n.control.apply(t, &machine.Raise{Level: machine.Level}, grantTo("ada", machine.ActionSend, ">"),
+	n.control.apply(t, grantTo("ada", machine.ActionSend, ">"),
 		&machine.GrantLimited{GrantAdd: *grantTo("*", machine.ActionSend, "slow.*"), Limits: storage.GrantLimits{
 			Messages: storage.Rate{Count: 10, PerSeconds: 1}, Bytes: storage.Rate{Count: 6000, PerSeconds: 60},
 		}})
@@ -326,10 +322,9 @@ func TestGrantLimits(t *testing.T) {
 // A repetition is free, and storing a second message under the same id is not.
 func TestRatesCountRepetitionsOnce(t *testing.T) {
 	n := newFakeNode(t)
-	n.control.apply(t, &machine.Raise{Level: machine.Level},
-		&machine.GrantLimited{GrantAdd: *grantTo("*", machine.ActionSend, "*"), Limits: storage.GrantLimits{
-			Messages: storage.Rate{Count: 3, PerSeconds: 86400}, Bytes: storage.Rate{Count: 1000, PerSeconds: 86400},
-		}})
+	n.control.apply(t, &machine.GrantLimited{GrantAdd: *grantTo("*", machine.ActionSend, "*"), Limits: storage.GrantLimits{
+		Messages: storage.Rate{Count: 3, PerSeconds: 86400}, Bytes: storage.Rate{Count: 1000, PerSeconds: 86400},
+	}})
 	s, box, other := n.server(), &storage.Mailbox{Name: "box"}, &storage.Mailbox{Name: "other", ID: [16]byte{1}}
 	stored, full := wire.SendRun{Count: 1}, wire.SendRun{Count: 1, Code: wire.CodeFull}
 	duplicate := wire.SendRun{Count: 1, Duplicate: true}

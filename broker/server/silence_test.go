@@ -4,7 +4,6 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -23,7 +22,7 @@ func (r *orderRig) freezeReceivers() {
 func TestSilentReceiverGetsNothingUntilItSpeaks(t *testing.T) {
 	for name, pattern := range map[string]bool{"mailbox": false, "pattern": true} {
 		t.Run(name, func(t *testing.T) {
-			r := newOrderRig(t, machine.Level)
+			r := newOrderRig(t)
 			r.store(" ")
 			d := r.pull(1, "2")
 			release := func() {
@@ -44,7 +43,7 @@ func TestSilentReceiverGetsNothingUntilItSpeaks(t *testing.T) {
 }
 
 func TestSilentReceiverKeepsItsLeases(t *testing.T) {
-	r := newOrderRig(t, machine.Level)
+	r := newOrderRig(t)
 	r.store(" ")
 	frozen := r.dial("ada")
 	d := answer[*wire.Deliver](frozen, &wire.Subscribe{Mailbox: r.box, CreditMessages: 5, CreditBytes: 1 << 20})

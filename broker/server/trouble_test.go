@@ -27,7 +27,6 @@ func (n *fakeNode) sendOf(id [16]byte, counter byte, dueMillis int64) *machine.S
 func TestTroubles(t *testing.T) {
 	n := newFakeNode(t)
 	s, dial := serve(t, n)
-	n.mail.apply(t, &machine.Raise{Level: 2}, &machine.Raise{Level: 3})
 	box, ada := wire.MailboxRef{Slot: wire.SlotOf("a.box"), ID: n.newBox(t, "ada", "a.box")}, dial("ada")
 	n.mail.apply(t, n.sendOf(box.ID, 1, 0))
 	explain := &wire.MailboxExplain{Name: "a.box"}

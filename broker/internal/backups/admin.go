@@ -192,10 +192,10 @@ func (b *Service) NoteKit(ctx context.Context, madeMillis int64, digest [32]byte
 	})
 }
 
-// NoteDrill records the result of a restore drill, if the feature level lets the row keep it.
+// NoteDrill records the result of a restore drill, if backups are set up.
 func (b *Service) NoteDrill(ctx context.Context, number uint64, failed bool) error {
 	control := b.node.Control()
-	if control.Level() < machine.LevelBackupFindings || control.Backups().Destination == "" {
+	if control.Backups().Destination == "" {
 		return nil
 	}
 	return b.updateConfiguredRow(ctx, func(row *storage.Backups) {

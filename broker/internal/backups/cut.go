@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
-	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/backup/exactness"
 	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/storage"
@@ -43,22 +42,12 @@ const (
 	cutShare = 6
 )
 
-// cutTimeout returns how long the leaders leave the points of a run to its writer. It is 0 while some nodes may be
-// unable to pause.
-func (e *env) cutTimeout() time.Duration {
-	if e.node.Control().Level() < machine.LevelExactBackups {
-		return 0
-	}
-	return e.o.PointTimeout / cutShare
-}
+// cutTimeout returns how long the leaders leave the points of a run to its writer.
+func (e *env) cutTimeout() time.Duration { return e.o.PointTimeout / cutShare }
 
 // openAtCut opens the sources, at a cut if that is possible. Only the first attempt fails for lack of a cut, because an
 // inexact backup is better than none.
 func (w *writer) openAtCut(ctx context.Context) error {
-	if w.cutTimeout() == 0 {
-		w.exactness = exactness.Level
-		return w.openSources(ctx)
-	}
 	insists := w.row.Run.Failures == 0
 	indexes, failure := w.cutGroups(ctx)
 	if failure == nil || !insists {

@@ -2,7 +2,6 @@ package backups
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
@@ -27,7 +26,7 @@ func (b *Service) Damaged(ctx context.Context, found storage.BackupDamage) error
 	control := b.node.Control()
 	err := b.updateConfiguredRow(ctx, func(row *storage.Backups) {
 		found.FoundMillis = control.NowMillis()
-		restart := recordDamage(row, found, control.Level() >= machine.LevelBackupNotes)
+		restart := recordDamage(row, found)
 		if restart && row.Run.Node != "" {
 			b.assignRun(row, row.Run)
 		}
@@ -39,8 +38,7 @@ func (b *Service) Damaged(ctx context.Context, found storage.BackupDamage) error
 }
 
 // recordDamage records damage in the row. It reports whether a running backup may depend on the damaged files.
-// extended says whether the feature level lets the row keep names. If not, the next backup is a full one.
-func recordDamage(row *storage.Backups, found storage.BackupDamage, extended bool) (again bool) {
+func recordDamage(row *storage.Backups, found storage.BackupDamage) (again bool) {
 	known := row.Damage
 	onlyOlder := found.Whole != 0 && found.Whole <= row.Newest.Number
 	if !onlyOlder || row.Verified != found.Whole {
@@ -53,9 +51,7 @@ func recordDamage(row *storage.Backups, found storage.BackupDamage, extended boo
 		}
 		known.FoundMillis = max(found.FoundMillis, 1)
 		known.Backup = max(known.Backup, found.Backup)
-		if extended {
-			row.Damage = known
-		}
+		row.Damage = known
 		return false
 	}
 	names := slices.Clone(known.Names)
@@ -81,21 +77,16 @@ func recordDamage(row *storage.Backups, found storage.BackupDamage, extended boo
 	full := row.Newest.TimeMillis != 0 && row.Newest.TimeMillis < row.FreshMillis
 	if full && row.StartedMillis >= row.FreshMillis && found.Backup <= row.Newest.Number {
 		again = false // a full backup is under way, and builds on nothing that verify can have read
-	} else if unnamed || !extended {
+	} else if unnamed {
 		row.FreshMillis = asked
 		again = true
 	}
 	if again || row.Run.Node == "" {
 		row.AskedMillis = asked
 	}
-	if extended {
-		row.Damage = storage.BackupDamage{
-			FoundMillis: max(found.FoundMillis, known.FoundMillis+1), Backup: max(known.Backup, found.Backup),
-			Objects: objects, Names: names,
-		}
-	} else {
-		row.Failure = fmt.Sprintf("%d files at the destination were found damaged or missing, and no full backup has "+
-			"replaced them yet", found.Objects)
+	row.Damage = storage.BackupDamage{
+		FoundMillis: max(found.FoundMillis, known.FoundMillis+1), Backup: max(known.Backup, found.Backup),
+		Objects: objects, Names: names,
 	}
 	return again
 }

@@ -25,11 +25,11 @@ func damageOf(backup, whole uint64, names ...string) storage.BackupDamage {
 func TestDamageStaysUntilItIsRepairedAndVerified(t *testing.T) {
 	row := verifiedRow()
 	row.Run.Node = "n1"
-	if !recordDamage(row, damageOf(5, 0, "ledger/1", "run/a"), true) || row.Verified != 0 || row.LedgerShipped != 0 ||
+	if !recordDamage(row, damageOf(5, 0, "ledger/1", "run/a")) || row.Verified != 0 || row.LedgerShipped != 0 ||
 		row.FreshMillis != 0 || nextBackup(row) == 0 {
 		t.Fatalf("after the report: %+v", row)
 	}
-	if recordDamage(row, damageOf(5, 0, "run/a"), true) || row.Damage.Objects != 2 {
+	if recordDamage(row, damageOf(5, 0, "run/a")) || row.Damage.Objects != 2 {
 		t.Errorf("the same report begins the repair anew: %+v", row.Damage)
 	}
 	var back storage.Backups
@@ -62,28 +62,23 @@ func TestDamageThatCannotBeNamedCostsOneFullBackup(t *testing.T) {
 	}
 	more := damageOf(5, 0, many...)
 	more.Objects++
-	for name, test := range map[string]struct {
-		reports  []storage.BackupDamage
-		extended bool
-	}{
-		"too many at once": {[]storage.BackupDamage{more}, true},
-		"too many in all":  {[]storage.BackupDamage{damageOf(5, 0, many...), damageOf(5, 0, "run/x")}, true},
-		"below level 4":    {[]storage.BackupDamage{damageOf(5, 0, "run/x")}, false},
+	for name, reports := range map[string][]storage.BackupDamage{
+		"too many at once": {more},
+		"too many in all":  {damageOf(5, 0, many...), damageOf(5, 0, "run/x")},
 	} {
 		row := verifiedRow()
-		for _, found := range test.reports {
-			recordDamage(row, found, test.extended)
+		for _, found := range reports {
+			recordDamage(row, found)
 		}
-		if row.FreshMillis <= 50 || row.Extended() != test.extended || len(row.Damage.Names) > damageNames ||
-			!test.extended && row.Failure == "" {
+		if row.FreshMillis <= 50 || !row.Extended() || len(row.Damage.Names) > damageNames {
 			t.Errorf("%s: %+v", name, row)
 		}
 		row.StartedMillis = row.AskedMillis
 		row.Run.Node = "n1"
-		if recordDamage(row, more, test.extended) {
+		if recordDamage(row, more) {
 			t.Errorf("%s: a daily verify keeps a long backup from ending", name)
 		}
-		if !recordDamage(row, storage.BackupDamage{Backup: 6, Objects: 1}, test.extended) {
+		if !recordDamage(row, storage.BackupDamage{Backup: 6, Objects: 1}) {
 			t.Errorf("%s: damage in the full backup itself is passed over", name)
 		}
 	}
@@ -91,16 +86,16 @@ func TestDamageThatCannotBeNamedCostsOneFullBackup(t *testing.T) {
 
 func TestDamageOfAnOlderBackup(t *testing.T) {
 	row := verifiedRow()
-	recordDamage(row, damageOf(2, 5, "run/a"), true)
+	recordDamage(row, damageOf(2, 5, "run/a"))
 	if row.Verified != 5 || row.Damage.Objects != 0 ||
 		row.Damage.Backup != 2 || nextBackup(row) != 0 {
 		t.Errorf("the newest backup is whole: %+v", row)
 	}
-	recordDamage(row, damageOf(2, 4, "run/a"), true)
+	recordDamage(row, damageOf(2, 4, "run/a"))
 	if row.Verified != 0 || row.Damage.Objects != 0 || nextBackup(row) != 0 {
 		t.Errorf("the newest backup is unverified, but builds on a whole one: %+v", row)
 	}
-	recordDamage(row, damageOf(2, 0, "run/a"), true)
+	recordDamage(row, damageOf(2, 0, "run/a"))
 	if row.Damage.Objects != 1 || nextBackup(row) == 0 {
 		t.Errorf("no later backup is known to be whole: %+v", row)
 	}

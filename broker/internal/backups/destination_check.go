@@ -230,11 +230,8 @@ func (b *Service) HandleCheck(_ string, call *peerrpc.DestinationCheck) error {
 // askMember sends a call to a member. reply must be the verdict within that call.
 func (c *checker) askMember(ctx context.Context, m membership.MemberStatus, call peerrpc.Call,
 	reply *peerrpc.Verdict) (found NodeResult, answered bool) {
-	switch {
-	case !m.Reachable:
+	if !m.Reachable {
 		return NodeResult{m.Node, false, "the node is down"}, false
-	case m.Level != 0 && m.Level < machine.LevelBackupNotes:
-		return NodeResult{m.Node, false, "the node runs an older version"}, false
 	}
 	if c.o.Peers.Call(ctx, m.Node, call) != nil {
 		return NodeResult{m.Node, false, "the node does not respond"}, false

@@ -4,17 +4,12 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/storage"
 )
 
 // AskPartial starts a backup that takes the lost mail groups from an earlier backup, and all others from the cluster.
 // It replaces a running backup, which cannot finish.
 func (b *Service) AskPartial(ctx context.Context, lost storage.GroupSet, rateBytes int64) error {
-	if b.node.Control().Level() < machine.LevelRestore {
-		return Refusal("a backup can leave out a group only from feature level 5. Before you restore, let the owners " +
-			"receive or export the messages of the other groups")
-	}
 	for _, group := range lost.List() {
 		if group == controlGroup || int(group) > b.o.Groups {
 			return Refusal(fmt.Sprintf("there is no mail group %d", group))

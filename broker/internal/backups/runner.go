@@ -119,7 +119,7 @@ func (r *runner) runWriter(ctx context.Context, w *writer) *peerrpc.BackupReport
 	if err == nil {
 		r.o.Log.Info("backup completed", "number", end.Backup.Number, "messages", end.Backup.Messages,
 			"shipped_bytes", end.Backup.ShippedBytes, "took", time.Since(w.began).Round(time.Millisecond))
-		if code := end.Backup.Exactness; code != exactness.Exact && code != exactness.Level {
+		if code := end.Backup.Exactness; code != exactness.Exact {
 			r.warnHourly(code.Reason(), "backup is inexact", "number", end.Backup.Number, "reason", code.Reason())
 		}
 		return &end

@@ -143,8 +143,7 @@ func isStalled(self Node, node string) bool {
 
 // watchRun asks the node that runs how far it is, and records the end of the run.
 func (b *Service) watchRun(ctx context.Context, run storage.BackupRun) {
-	call := &peerrpc.BackupProgress{Point: run.Point}
-	call.Detailed = b.node.Control().Level() >= machine.LevelExactBackups
+	call := &peerrpc.BackupProgress{Point: run.Point, Detailed: true}
 	err := b.o.Peers.Call(ctx, run.Node, call)
 	if err == nil && run.Node != b.o.Self && isStalled(b.node, run.Node) {
 		err = errStalled // The node would go on reporting a run that cannot end.

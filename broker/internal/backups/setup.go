@@ -7,7 +7,6 @@ import (
 
 	"github.com/sealmq/sealmq/broker/internal/membership"
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
-	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/storage"
 )
@@ -15,20 +14,12 @@ import (
 // A backup's setup is the configuration of the cluster that is not in its rows. A restore uses it to tell the operator
 // what to set up again.
 
-// beginSetup returns the cluster's setup with this node alone, or nil if the rows are of a level that has none.
-func (w *writer) beginSetup(control storage.Reader) (*backup.Setup, error) {
-	raised, err := control.Levels()
-	if err != nil || 1+len(raised) < machine.LevelSetup {
-		return nil, err
-	}
-	setup := &backup.Setup{
-		Nodes: []backup.NodeSetup{w.node.Setup()}, Recipients: w.row.Recipients,
+// beginSetup returns the cluster's setup with this node alone.
+func (w *writer) beginSetup() *backup.Setup {
+	return &backup.Setup{
+		Nodes: []backup.NodeSetup{w.node.Setup()}, Recipients: w.row.Recipients, Shape: shapeOf(w.node.Layout()),
 		EveryMillis: w.row.EveryMillis, RateBytes: w.row.RateBytes, Inherited: w.row.ToDo,
 	}
-	if 1+len(raised) >= machine.LevelRestore {
-		setup.Shape = shapeOf(w.node.Layout())
-	}
-	return setup, nil
 }
 
 // shapeOf returns the settings of a layout, and the nodes that have joined the cluster and are not leaving it.
@@ -78,7 +69,7 @@ func (w *writer) askSetups(ctx context.Context) error {
 // unfinishedSetup returns what a restore could not carry over. A restore of a backup without a setup writes no list,
 // and still leaves the backups to set up.
 func (b *Service) unfinishedSetup(row *storage.Backups) []string {
-	if b.o.Incarnation > 1 && (row.Version == 0 || b.node.Control().Level() < machine.LevelSetup) {
+	if b.o.Incarnation > 1 && row.Version == 0 {
 		return []string{backup.UnfinishedBackups}
 	}
 	return row.ToDo

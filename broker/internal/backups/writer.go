@@ -90,11 +90,9 @@ func (w *writer) beginBackup(ctx context.Context, store destination.Store) error
 	control := w.sources[controlGroup].groupReader.(*replicaReader).rows
 	w.summary = backup.Summary{
 		Format: storage.Format, Level: w.node.Control().Level(), Incarnation: w.o.Incarnation, Node: w.o.Self,
+		Setup: w.beginSetup(),
 	}
 	ledger, err := readLedger(control, w.row.LedgerShipped)
-	if err == nil {
-		w.summary.Setup, err = w.beginSetup(control)
-	}
 	// The rows about this node's store say nothing about rows from another one.
 	if err == nil && !slices.ContainsFunc(w.sources, func(s source) bool { return s.node != w.o.Self }) {
 		w.summary.StoreRows, err = control.StoreRows()

@@ -33,7 +33,7 @@ type groupReader interface {
 	// of the ledger erase. It comes after releaseRows and the last eachBody.
 	eachSecret(ledgerEntries uint64, fn func(backup.Secret) error) error
 	// reportExactness says whether eachBody and eachSecret have kept to the point. Otherwise they have left out what
-	// was acknowledged or deleted since. It needs feature level 6.
+	// was acknowledged or deleted since.
 	reportExactness() (exactness.Code, error)
 
 	// checkReplica returns an error if the replica has stopped.

@@ -34,7 +34,6 @@ import (
 type Group interface {
 	ID() uint16
 	MustLead() error
-	Level() uint8
 	NowMillis() int64
 	// Messages returns a snapshot of the group's rows.
 	Messages() (storage.Reader, io.Closer, error)

@@ -15,7 +15,6 @@ import (
 
 	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/broker/internal/machinetest"
-	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/sys/throttle"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/test/testkit"
@@ -43,7 +42,6 @@ func newFakeGroup(t *testing.T) *fakeGroup {
 }
 
 func (g *fakeGroup) ID() uint16       { return 1 }
-func (g *fakeGroup) Level() uint8     { return machine.Level }
 func (g *fakeGroup) NowMillis() int64 { return 1_800_000_000_000 }
 
 func (g *fakeGroup) ListReceivers(*storage.Mailbox) []Receiver            { return nil }

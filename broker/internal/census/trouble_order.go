@@ -136,7 +136,7 @@ func (g *mailGroup) describeBlocker(b *storage.Blocker, next *storage.Message, s
 	}
 	if next.Seq != 0 {
 		out.NextSeq, out.NextMinutes = clientSeq(next.Seq), next.NotAfterMinutes
-		out.NextKept = !next.SenderTTL && (next.Attempts > 0 || b.Stalls() && g.Level() >= machine.LevelOrderGaps)
+		out.NextKept = !next.SenderTTL && (next.Attempts > 0 || b.Stalls())
 	}
 	return out
 }

@@ -94,15 +94,15 @@ type Control struct {
 	*Replica
 }
 
-// OpenControl returns the control group of empty stores, raised to a feature level.
-func OpenControl(t *testing.T, stores *storage.Stores, level uint8) Control {
+// OpenControl returns the control group of empty stores, at the latest feature level.
+func OpenControl(t *testing.T, stores *storage.Stores) Control {
 	t.Helper()
 	rules, err := machine.OpenControl(stores)
 	if err != nil {
 		t.Fatal(err)
 	}
 	r := &Replica{t: t, rows: stores.Reader(0), apply: rules.Apply}
-	r.MustCommit(&machine.Raise{Level: level})
+	r.MustCommit(&machine.Raise{Level: machine.Level})
 	return Control{rules, r}
 }
 

@@ -24,7 +24,6 @@ type Control interface {
 	// Layout and Configuration return the layout and the names of the replicas, as far as this node has applied them.
 	Layout() *storage.Layout
 	Configuration() (voters, learners []string)
-	Level() uint8
 	Leader() string
 	MustLead() error
 	HasVote() bool
@@ -40,10 +39,8 @@ type Control interface {
 type LayoutsNode interface {
 	Control() Control // see [RosterNode]
 	Leader(group uint16) string
-	// These methods concern all groups that the node holds.
-	LowestLevel() uint8
+	// HasAnyVote reports whether the node votes in any group.
 	HasAnyVote() bool
-	CatchUpGroups(context.Context)
 
 	// LastReport returns what a node's regular reports say, and when the last one arrived.
 	LastReport(node string) (layout.Seen, time.Time)
@@ -74,9 +71,6 @@ func newLayouts(node LayoutsNode, o *Options, roster *Roster, holdings *Holdings
 	return &Layouts{node: node, o: o, roster: roster, holdings: holdings, wake: make(chan struct{}, 1)}
 }
 
-const errNoLayout = layout.Refusal("nodes can be added and removed only after the cluster's upgrade is finished. " +
-	"Upgrade all nodes, and when you need no rollback, run: sealmq upgrade finish --yes")
-
 // Edit is one of the changes in package layout.
 type Edit func(*storage.Layout, *layout.View) (*storage.Layout, error)
 
@@ -94,16 +88,12 @@ func (l *Layouts) applyEdit(ctx context.Context, edit Edit) (now, next *storage.
 		return nil, nil, err
 	}
 	if control.Layout().Version == 0 {
-		l.node.CatchUpGroups(ctx) // the upgrade may have been finished a moment ago
 		if err := l.commitFirstLayout(ctx); err != nil {
 			return nil, nil, err
 		}
 	}
 	now = control.Layout()
 	next, err = edit(now, l.reportedView(now))
-	if err == nil && next.WantedVoters != 0 && control.Level() < machine.LevelLostVoters {
-		next.WantedVoters = 0 // Older nodes cannot read it.
-	}
 	return now, next, err
 }
 
@@ -135,12 +125,8 @@ func (l *Layouts) commitLayout(ctx context.Context, next *storage.Layout) (done 
 	return err == nil && code == machine.CodeOK, err
 }
 
-// commitFirstLayout stores the layout that the configuration describes, once no node can be rolled back to an older
-// version.
+// commitFirstLayout stores the layout that the configuration describes.
 func (l *Layouts) commitFirstLayout(ctx context.Context) error {
-	if l.node.LowestLevel() < machine.LevelLayout {
-		return errNoLayout
-	}
 	if !l.roster.listsAllReplicas() {
 		return layout.Refusal("cluster.members of " + l.o.Self + " lacks a node of the cluster: correct it")
 	}
@@ -251,9 +237,7 @@ func (l *Layouts) requestConnections(ctx context.Context) {
 func (l *Layouts) announceAddresses(ctx context.Context) {
 	call := l.ownAddresses()
 	listed := layout.Find(l.roster.Layout(), l.o.Self)
-	// Without a leader, this node's rows may be from before an upgrade that the others have finished.
-	upgraded := l.node.Control().Level() >= machine.LevelLayout
-	if listed == nil || !layout.Serves(listed) || !upgraded && l.node.Control().Leader() != "" {
+	if listed == nil || !layout.Serves(listed) {
 		return
 	}
 	unchanged := listed.Peer == call.Peer && listed.Client == call.Client && listed.Zone == call.Zone
@@ -265,7 +249,7 @@ func (l *Layouts) announceAddresses(ctx context.Context) {
 			continue
 		}
 		if l.o.Peers.Call(ctx, m.Node, call) == nil {
-			if call.Refusal != "" && upgraded {
+			if call.Refusal != "" {
 				l.o.Repeated.Warn("the cluster has refused this node's new addresses", "reason", call.Refusal)
 			}
 			return

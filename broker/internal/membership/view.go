@@ -43,9 +43,6 @@ func (l *Layouts) reportedView(of *storage.Layout) *layout.View {
 
 // confirmedView returns the view that the planner needs. It asks all nodes.
 func (l *Layouts) confirmedView(ctx context.Context, of *storage.Layout) *layout.View {
-	if of.Version == 0 {
-		return l.viewWithoutLayout(of)
-	}
 	statuses := l.fetchStatuses(ctx, of)
 	v := l.reportedView(of)
 	newest := make([]peerrpc.GroupStatus, len(v.Groups))
@@ -84,19 +81,6 @@ func (l *Layouts) confirmedView(ctx context.Context, of *storage.Layout) *layout
 		g.Learners = nodesOf(c.Learners)
 	}
 	l.transfers.updateProgress(statuses)
-	return v
-}
-
-// viewWithoutLayout is confirmedView for a cluster that may have nodes of an older version, which cannot be asked.
-func (l *Layouts) viewWithoutLayout(of *storage.Layout) *layout.View {
-	v := l.reportedView(of)
-	replicas := map[string]layout.Replica{}
-	for _, m := range l.node.MemberStatuses() {
-		replicas[m.Node] = layout.Replica{Complete: m.Reachable && m.Lacks == LacksNothing, Votes: !m.NoVote}
-	}
-	for id := range v.Groups {
-		v.Groups[id].Replicas = replicas
-	}
 	return v
 }
 

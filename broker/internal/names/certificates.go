@@ -158,9 +158,6 @@ func (k *Certificates) run(ctx context.Context) {
 // the next attempt, or 0 if none is needed.
 func (k *Certificates) storeQueued(ctx context.Context) (retry time.Duration) {
 	control := k.control
-	if control.Level() < machine.LevelClientCerts {
-		return retryAfterFailure
-	}
 	storedAll := k.storeQueuedNames(ctx)
 	if !storedAll {
 		return retryAfterFailure
@@ -357,7 +354,7 @@ func (k *Certificates) storeSignedName(ctx context.Context, shown *pki.Certifica
 	if m == nil || m.Name == nil || shown.Name.Role != pki.Service {
 		return true
 	}
-	if k.control.Level() < machine.LevelStatements || k.control.Leader() == "" {
+	if k.control.Leader() == "" {
 		return false
 	}
 	change := k.statements.newChange("node/" + k.o.Self)

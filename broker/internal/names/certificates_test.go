@@ -15,7 +15,7 @@ import (
 )
 
 func TestOneWriteForEachNewCertificate(t *testing.T) {
-	n := newFakeCluster(t, machine.LevelClientCerts-1)
+	n := newFakeCluster(t)
 	writes := func(since, want uint64) {
 		t.Helper()
 		n.service.Certificates.storeQueued(t.Context())
@@ -24,15 +24,13 @@ func TestOneWriteForEachNewCertificate(t *testing.T) {
 		}
 	}
 	n.authority = n.authority.Replacing(pki.Replacement{Millis: 1})
-	shown := n.connects(t, strings.Repeat("s", 64), 0) // the largest certificate that there is
-	writes(1, 0)                                       // the upgrade is not finished
-	n.MustCommit(&machine.Raise{Level: machine.LevelClientCerts})
 	n.lost.Store(true)
-	writes(2, 0) // no leader takes it
+	shown := n.connects(t, strings.Repeat("s", 64), 0) // the largest certificate that there is
+	writes(1, 0)                                       // no leader takes it
 	n.lost.Store(false)
-	writes(2, 1)
+	writes(1, 1)
 	n.service.Certificates.EnqueueIfNew(shown)
-	writes(2, 1)
+	writes(1, 1)
 	if n.Renewals().Waiting(shown.PublicKey(), 0) != nil {
 		t.Error("a certificate that nobody has handed over can be fetched")
 	}
@@ -58,7 +56,7 @@ func (c *oneByOne) KeepCertificate(ctx context.Context, command *machine.Certifi
 // Certificates are proposed in batches. Those that a batch fails to store must be proposed again, and no others.
 func TestManyNewCertificates(t *testing.T) {
 	const services = 3 * (certificatesPerBatch + 1)
-	n := newFakeCluster(t, machine.Level)
+	n := newFakeCluster(t)
 	control := &oneByOne{Control: n, refuses: true}
 	for i := range services {
 		n.shows(t, fmt.Sprint("service-", i), 0)
@@ -79,7 +77,7 @@ func TestManyNewCertificates(t *testing.T) {
 
 func TestFirstCertificateToExpire(t *testing.T) {
 	const day = 24 * time.Hour
-	n := newFakeCluster(t, machine.Level)
+	n := newFakeCluster(t)
 	first := func(temporary bool, want string, due uint64) {
 		t.Helper()
 		var info wire.NodeInfo

@@ -18,9 +18,6 @@ type Change struct {
 	Events      []machine.Audit
 	Withdrawals []machine.TitleWithdraw
 	Command     machine.StatementPut // is not to be committed if it has no items
-	// Lasting says that the cluster has reached [machine.LevelWithdrawals]. Below that level, a change has no events
-	// and no withdrawals, and the caller must audit a withdrawal with [EarlyWithdrawalDetail].
-	Lasting bool
 	// Refused has the titles that are not stored because they were withdrawn, each with the Unix millisecond after
 	// which it would have to begin.
 	Refused map[*org.Statement]int64
@@ -34,8 +31,7 @@ type Change struct {
 // newChange returns an empty change that a principal asks for.
 func (st *Statements) newChange(author string) *Change {
 	return &Change{
-		statements: st, author: author, Lasting: st.control.Level() >= machine.LevelWithdrawals,
-		shelves: map[string][]storedStatement{}, Refused: map[*org.Statement]int64{},
+		statements: st, author: author, shelves: map[string][]storedStatement{}, Refused: map[*org.Statement]int64{},
 	}
 }
 
@@ -165,9 +161,6 @@ func (c *Change) addStatement(s *org.Statement) error {
 
 // addAuditEvent adds an event about a statement to the change.
 func (c *Change) addAuditEvent(kind string, s *org.Statement) {
-	if !c.Lasting {
-		return
-	}
 	event := machine.Audit{Act: audit.Act{Principal: c.author, Kind: kind, Subject: s.Subject}}
 	what := "kind=title"
 	switch {

@@ -22,14 +22,14 @@ func (n *fakeCluster) wantRefusal(code wire.Code, author string, all ...*org.Sta
 }
 
 func TestAlteredStatementIsRefused(t *testing.T) {
-	n := newFakeCluster(t, machine.Level)
+	n := newFakeCluster(t)
 	altered := n.sign(org.Statement{Kind: org.Name, Subject: "sam"})
 	altered.Key[0]++
 	n.wantRefusal(wire.CodeBadRequest, "operator/eve", altered)
 }
 
 func TestRenewalReplacesItsStatementWithoutAnEvent(t *testing.T) {
-	n := newFakeCluster(t, machine.Level)
+	n := newFakeCluster(t)
 	first := n.sign(org.Statement{Kind: org.Name, Subject: "sam"})
 	n.Ahead.Add(time.Hour.Milliseconds())
 	renewed := n.sign(*first)
@@ -46,7 +46,7 @@ func TestRenewalReplacesItsStatementWithoutAnEvent(t *testing.T) {
 }
 
 func TestWithdrawalCoversRenewalsButNoNewTitle(t *testing.T) {
-	n := newFakeCluster(t, machine.Level)
+	n := newFakeCluster(t)
 	wantShown := func(when string, wantCurrent, wantPast int) {
 		t.Helper()
 		if current, past := n.countShown("sam", "orders"); current != wantCurrent || past != wantPast {
@@ -74,7 +74,7 @@ func TestWithdrawalCoversRenewalsButNoNewTitle(t *testing.T) {
 }
 
 func TestServiceLeavesRoomForItsOrganisation(t *testing.T) {
-	n := newFakeCluster(t, machine.Level)
+	n := newFakeCluster(t)
 	var all []*org.Statement
 	for i := range maxOwnStatements + 1 {
 		all = append(all, n.sign(org.Statement{Kind: org.Title, Subject: "sam", Resource: fmt.Sprint("box", i)}))
@@ -87,7 +87,7 @@ func TestServiceLeavesRoomForItsOrganisation(t *testing.T) {
 }
 
 func TestRevokedKeyKeepsOnlyAPastName(t *testing.T) {
-	n := newFakeCluster(t, machine.Level)
+	n := newFakeCluster(t)
 	name := org.Statement{Kind: org.Name, Subject: "sam", Key: [32]byte{1}}
 	n.commitChange(n.prepare(n.sign(name), false))
 	n.MustCommit(&machine.KeyRevoke{Principal: "operator/eve", Revocation: storage.Revocation{

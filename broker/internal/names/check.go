@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/lineage"
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/storage"
@@ -51,7 +50,7 @@ func (c *Check) FindTroubles(mb *storage.Mailbox) (wire.Troubles, error) {
 	if FindRevocation(c.control.Grants(), mb.Owner, mb.Identity) != nil {
 		return wire.TroubleUnsigned, nil
 	}
-	if len(c.signers) == 0 || mb.KeyVersion == 0 || c.control.Level() < machine.LevelStatements {
+	if len(c.signers) == 0 || mb.KeyVersion == 0 {
 		return 0, nil
 	}
 	owner, err := c.judgeOwner(mb)

@@ -31,9 +31,9 @@ type fakeCluster struct {
 	oldestImport uint32
 }
 
-func newFakeCluster(t *testing.T, level uint8) *fakeCluster {
+func newFakeCluster(t *testing.T) *fakeCluster {
 	n := &fakeCluster{
-		Control: machinetest.OpenControl(t, machinetest.OpenStores(t), level), t: t, oldestImport: math.MaxUint32,
+		Control: machinetest.OpenControl(t, machinetest.OpenStores(t)), t: t, oldestImport: math.MaxUint32,
 	}
 	var err error
 	n.authority, err = pki.CreateAuthority(pki.Client, [16]byte{1})

@@ -35,7 +35,7 @@ func (c *nameRulesCache) loadRules(s *Service) nameRules {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	var waiting []Certificate
-	if len(c.rules.signers) == 0 && s.control.Level() >= machine.LevelClientCerts {
+	if len(c.rules.signers) == 0 {
 		waiting = s.Certificates.listQueued()
 	}
 	// The control group replaces its map of certificates for each change.

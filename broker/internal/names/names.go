@@ -66,7 +66,6 @@ type Node interface {
 type Control interface {
 	Leader() string
 	MustLead() error
-	Level() uint8
 	NowMillis() int64
 	// ConfirmedMillis is NowMillis without any jump of the clocks that nobody has confirmed.
 	ConfirmedMillis() int64

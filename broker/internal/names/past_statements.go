@@ -30,9 +30,6 @@ func pastShelfOf(shelf string) string { return "erased " + shelf }
 // PrepareArchive returns the command that copies the statements about a name to its past shelf, before the name is
 // erased. The command has no items if there is nothing to copy, as after a repeat.
 func (st *Statements) PrepareArchive(name string) (*machine.StatementPut, error) {
-	if st.control.Level() < machine.LevelPastSenders {
-		return new(machine.StatementPut), nil
-	}
 	all, err := st.readShelf(name)
 	if err != nil {
 		return nil, err
@@ -57,9 +54,6 @@ func (st *Statements) PrepareArchive(name string) (*machine.StatementPut, error)
 // so a full shelf gets no copy.
 func (c *Change) archiveTitle(title org.Statement) error {
 	control := c.statements.control
-	if control.Level() < machine.LevelPastTitles {
-		return nil
-	}
 	title.Ended = time.UnixMilli(control.NowMillis())
 	past, _, err := c.loadShelfOf(&title)
 	if err != nil || len(past) >= org.MaxShelfStatements || title.Subject == c.author && len(past) >= maxOwnStatements {
@@ -120,7 +114,7 @@ func (s *Service) sweepDaily(ctx context.Context) {
 			return
 		case <-look.C:
 		}
-		if s.control.MustLead() != nil || s.control.Level() < machine.LevelPastSenders {
+		if s.control.MustLead() != nil {
 			continue
 		}
 		now := time.UnixMilli(s.control.NowMillis())

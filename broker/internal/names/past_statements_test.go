@@ -11,19 +11,17 @@ import (
 func TestPastStatementsStayOnlyWhileMessagesCan(t *testing.T) {
 	const day = 24 * time.Hour
 	for name, tt := range map[string]struct {
-		level       uint8
 		hasSessions bool
 		// The days on which an imported session ends, if there is one, and on which the statement is deleted.
 		importEndsOn, goneOn int
 	}{
-		"below the level":         {machine.LevelPastSenders - 1, true, 0, 0},
-		"no message":              {machine.LevelPastSenders, false, 0, 8},
-		"a message":               {machine.LevelPastSenders, true, 0, 416},
-		"an import":               {machine.LevelPastSenders, false, 1, 416},
-		"an import of later mail": {machine.LevelPastSenders, false, 9, 8},
+		"no message":              {false, 0, 8},
+		"a message":               {true, 0, 416},
+		"an import":               {false, 1, 416},
+		"an import of later mail": {false, 9, 8},
 	} {
 		t.Run(name, func(t *testing.T) {
-			n := newFakeCluster(t, tt.level)
+			n := newFakeCluster(t)
 			n.hasSessions = tt.hasSessions
 			if tt.importEndsOn != 0 {
 				n.oldestImport = uint32(time.Now().AddDate(0, 0, tt.importEndsOn).Unix() / 60)

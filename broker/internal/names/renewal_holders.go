@@ -43,7 +43,7 @@ func (k *Certificates) HasUrgentRenewal(shown *pki.Certificate) bool {
 // client starts with. It never waits, and causes a write only if the answer has changed.
 func (k *Certificates) NoteSaved(shown *pki.Certificate) {
 	row := k.control.Renewals()[storage.Hash16(string(shown.PublicKey()))]
-	if row.DER == nil || !row.IsRenewal() || k.control.Level() < machine.LevelHeldRenewals {
+	if row.DER == nil || !row.IsRenewal() {
 		return
 	}
 	command := machine.CertificateSeen{Key: row.Key, UntilMillis: row.UntilMillis, Certificate: row.DER}

@@ -134,7 +134,6 @@ func (s *Service) LookUp(name, mailbox, asker string) (*wire.StatementListReply,
 		return cmp.Or(cmp.Compare(rankInReply(a), rankInReply(b)), b.Issued.Compare(a.Issued))
 	})
 	reply := new(wire.StatementListReply)
-	fitsTwice := 2*len(all) < wire.StatementItems // A thief may have stored many names for a key that is now revoked.
 	for _, statement := range all {
 		if withdrawn, err := s.Statements.isWithdrawn(statement.Statement); err != nil {
 			return nil, err
@@ -146,11 +145,9 @@ func (s *Service) LookUp(name, mailbox, asker string) (*wire.StatementListReply,
 			}
 		}
 		endIfRevoked(s.control.Grants(), statement.Statement, asker)
-		// Clients of version 0.3.0 skip past statements, so they get the name of an erased sender in its plain form.
-		if statement.Ended.IsZero() || statement.Kind == org.Name && mailbox == "" && fitsTwice {
+		if statement.Ended.IsZero() {
 			reply.Statements = append(reply.Statements, statement.Marshal())
-		}
-		if !statement.Ended.IsZero() {
+		} else {
 			reply.Statements = append(reply.Statements, statement.MarshalPast(statement.Ended))
 		}
 	}

@@ -65,7 +65,7 @@ func (st *Statements) isWithdrawn(statement *org.Statement) (bool, error) {
 // recordWithdrawal adds the withdrawal of a title to the change, unless it is among the recorded ones.
 func (c *Change) recordWithdrawal(title *org.Statement, recorded []storage.Withdrawal) {
 	command := machine.TitleWithdraw{Principal: c.author, Subject: title.Subject, Withdrawal: withdrawalOf(title)}
-	if c.Lasting && !slices.Contains(recorded, command.Withdrawal) && !slices.Contains(c.Withdrawals, command) {
+	if !slices.Contains(recorded, command.Withdrawal) && !slices.Contains(c.Withdrawals, command) {
 		c.Withdrawals = append(c.Withdrawals, command)
 		c.addAuditEvent(audit.TitleWithdraw, title)
 	}
@@ -103,10 +103,10 @@ func (c *Change) checkOwnWithdrawals() error {
 	return err
 }
 
-// EarlyWithdrawalDetail is the detail of the audit event for a withdrawal below [machine.LevelWithdrawals].
-const EarlyWithdrawalDetail = "resource=%s titles=%d"
+// earlyWithdrawalDetail is the detail of the audit event for a withdrawal below feature level 5.
+const earlyWithdrawalDetail = "resource=%s titles=%d"
 
-// earlyWithdrawals has the withdrawals from below [machine.LevelWithdrawals]. They have left only an audit event, which
+// earlyWithdrawals has the withdrawals from below feature level 5. They have left only an audit event, which
 // is kept for as long as a title can last.
 type earlyWithdrawals struct {
 	mu   sync.Mutex
@@ -147,7 +147,7 @@ func (w *earlyWithdrawals) noteEvent(event []byte) error {
 	}
 	var resource string
 	var titles int
-	if _, err := fmt.Sscanf(e.Detail, EarlyWithdrawalDetail, &resource, &titles); err != nil {
+	if _, err := fmt.Sscanf(e.Detail, earlyWithdrawalDetail, &resource, &titles); err != nil {
 		return nil // This withdrawal has a row.
 	}
 	if titles > 1 {
@@ -166,7 +166,7 @@ func (c *Change) withdrawnThrough(s *org.Statement, recorded []storage.Withdrawa
 		return old.SaysSame(s) && old.Since.Equal(s.Since) &&
 			(s.Subject != c.author || areAdjacent(old.Signer, s.Signer))
 	}
-	if c.Lasting && s.Kind == org.Title && s.Ended.IsZero() && !slices.ContainsFunc(stored, isStored) {
+	if s.Kind == org.Title && s.Ended.IsZero() && !slices.ContainsFunc(stored, isStored) {
 		millis, err = c.statements.early.coveredThrough(c.statements.control, s)
 	}
 	return max(millis, coveredThrough(recorded, s)), err

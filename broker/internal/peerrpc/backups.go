@@ -9,7 +9,7 @@ import (
 // BackupProgress asks the node that writes a backup how far it is.
 type BackupProgress struct {
 	Point    [16]byte
-	Detailed bool // the reply has the exactness and the error that is being retried; it needs feature level 6
+	Detailed bool // the reply has the exactness and the error that is being retried
 
 	Reply BackupReport
 }
@@ -47,7 +47,7 @@ type BackupReport struct {
 	Retrying              string // the error of a request to the destination that is being repeated
 }
 
-// BackupCut asks the leader of some groups for a step towards points that lie at one instant. It needs feature level 6.
+// BackupCut asks the leader of some groups for a step towards points that lie at one instant.
 type BackupCut struct {
 	Point  [16]byte
 	Round  uint64 // counts the tries for this point, from 1
@@ -87,8 +87,7 @@ func (c *BackupCut) ReplyFields(f *Fields) {
 	restList(f, 8, &c.Indexes, maxCutGroups, func(index *uint64) { U64(f, index) })
 }
 
-// FollowLedger asks the leader of a mail group to give effect to all that the ledger has about its mailboxes. It needs
-// feature level 6.
+// FollowLedger asks the leader of a mail group to give effect to all that the ledger has about its mailboxes.
 type FollowLedger struct{ Group uint16 }
 
 func (*FollowLedger) Op() Op { return 35 }
@@ -100,7 +99,7 @@ func (c *FollowLedger) RequestFields(f *Fields) {
 
 func (*FollowLedger) ReplyFields(f *Fields) { f.Version() }
 
-// LacksPoint asks the leader of a group whether that has never come to a backup's point. It needs feature level 7.
+// LacksPoint asks the leader of a group whether that has never come to a backup's point.
 type LacksPoint struct {
 	Group  uint16
 	Point  [16]byte
@@ -158,7 +157,7 @@ type DestinationCheck struct {
 	Address string
 	Verdict
 	// WithinMillis, unless it is 0, asks for a test that has also written, and began at most so long ago. A node
-	// without one begins it, and replies that it has not tested. Nodes of 0.5.0 refuse such a call.
+	// without one begins it, and replies that it has not tested.
 	WithinMillis uint64
 }
 

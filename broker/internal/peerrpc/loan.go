@@ -139,7 +139,7 @@ func (*LoanCheck) Op() Op { return 8 }
 func (*LoanCheck) RequestFields(f *Fields) { f.End() }
 
 // LoanExactness asks whether the bodies and secrets were those of the point. Its result is a u8, the code of package
-// exactness. It needs feature level 6.
+// exactness.
 type LoanExactness struct{}
 
 func (*LoanExactness) Op() Op { return 9 }

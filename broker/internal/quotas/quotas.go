@@ -38,7 +38,6 @@ import (
 
 // Control is a node's replica of the control group, which stores the storage quotas.
 type Control interface {
-	Level() uint8
 	Grants() *machine.Grants
 }
 
@@ -48,7 +47,6 @@ type StorageGroup interface {
 	ID() uint16
 	Leader() string
 	MustLead() error
-	Level() uint8
 	// ConfirmedMillis returns the time against which the group's messages expire.
 	ConfirmedMillis() int64
 

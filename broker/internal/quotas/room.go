@@ -132,7 +132,7 @@ func (s *Storage) AdmitSend(group uint16, send Send) (ceiling uint64, err error)
 	if owner == nil {
 		return 0, nil
 	}
-	if g.Level() >= machine.LevelAdmission && machine.SettingsOf(mb)[machine.SettingKeep] != 0 {
+	if machine.SettingsOf(mb)[machine.SettingKeep] != 0 {
 		size, retained, err := g.MailboxBytes(mb.Number)
 		if err != nil {
 			return 0, err

@@ -91,7 +91,7 @@ func newFakeCluster(t *testing.T) *fakeCluster {
 		return g
 	}
 	c := &fakeCluster{
-		control: machinetest.OpenControl(t, stores, machine.Level), first: newGroup(1), second: newGroup(2),
+		control: machinetest.OpenControl(t, stores), first: newGroup(1), second: newGroup(2),
 	}
 	repeated := throttle.New(slog.New(slog.DiscardHandler), time.Second)
 	c.Storage = NewStorage(c.control, []StorageGroup{c.first, c.second}, repeated)

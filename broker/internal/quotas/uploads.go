@@ -25,7 +25,7 @@ const (
 // because each leader would otherwise free the whole excess. It is the leader of the first group that has one.
 func (s *Storage) evictUploads(ctx context.Context) {
 	full := s.full.Load()
-	if full == nil || time.Since(s.evicted) < evictEvery || s.control.Level() < machine.LevelAdmission {
+	if full == nil || time.Since(s.evicted) < evictEvery {
 		return
 	}
 	s.evicted = time.Now()
@@ -75,9 +75,6 @@ func (s *Storage) answerEviction(_ context.Context, group uint16, q *evictQuesti
 	g := s.groups[group-1]
 	if err := g.MustLead(); err != nil {
 		return err
-	}
-	if g.Level() < machine.LevelAdmission {
-		return question.ErrDeclined
 	}
 	excess := map[string]uint64{}
 	for _, o := range q.excess {

@@ -100,7 +100,7 @@ func newFakeCluster(t *testing.T) *fakeCluster {
 		return &fakeGroup{Mail: machinetest.OpenMail(t, stores, id), Asker: asker, catchUp: current}
 	}
 	n := &fakeCluster{
-		control: machinetest.OpenControl(t, stores, machine.Level),
+		control: machinetest.OpenControl(t, stores),
 		source:  newGroup(1, false), target: newGroup(2, true),
 	}
 	n.Service = New(laggingControl{n.control, current}, []Group{n.source, n.target}, Options{

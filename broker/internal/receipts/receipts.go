@@ -52,7 +52,6 @@ type Group interface {
 	ID() uint16
 	MustLead() error
 	CatchUp(context.Context) error
-	Level() uint8
 	NowMillis() int64
 
 	// Rows has the changes of the outbox only after WriteOut. ReceiptsChanged signals that there are such changes.

@@ -194,7 +194,7 @@ func (s *Service) answerShipment(ctx context.Context, group uint16, p *shipment)
 // dateReceipts gives the cluster's own receipts the TTL of their target, which the leader of the outbox does not know.
 func (g *mailGroup) dateReceipts(put *machine.ReceiptsPut) error {
 	to, err := LookUpTarget(g, &put.Target)
-	if err != nil || to == nil || g.service.o.TTLOf(to) <= defaultTTL || g.Level() < machine.LevelAdmission {
+	if err != nil || to == nil || g.service.o.TTLOf(to) <= defaultTTL {
 		return err
 	}
 	notAfter := g.nowMinutes() + uint32(g.service.o.TTLOf(to)/time.Minute)

@@ -21,7 +21,7 @@ func testAddressRuleShutsAnOwnerOut(t *testing.T) {
 		t.Helper()
 		for _, node := range c.Up() {
 			conn := NewConn(t, c.Handshake(t, node, c.Certificate(t, "apps.shop")))
-			f, refused := conn.Call(&wire.Hello{MinVersion: 1, MaxVersion: 1}).(*wire.Failure)
+			f, refused := conn.Call(NewHello()).(*wire.Failure)
 			if conn.Close(); refused == want || refused && f.Code != wire.CodeUnauthenticated {
 				t.Errorf("%s answers %+v", node, f)
 			}

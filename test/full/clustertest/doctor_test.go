@@ -25,7 +25,6 @@ func TestDoctorOddNode(t *testing.T) { Simulate(t, testDoctorOddNode) }
 
 func testDoctorOddNode(t *testing.T) {
 	p := NewPatient(t, 3, func(o *broker.Options) {
-		o.Testing.Level = 3 // Later levels dial the address in the layout too, and do not compare the members.
 		if o.Zone = "west"; o.Node == "n3" {
 			o.Zone, o.Version, o.JournalGrace = "", "next", time.Hour
 			o.Testing.Wall = func() time.Time { return time.Now().Add(150 * time.Minute) }
@@ -41,16 +40,6 @@ func testDoctorOddNode(t *testing.T) {
 	Check(t, err)
 	p.Finds("principal_blocked eve.*operator/admin")
 
-	// n3 comes back with the wrong port of n1.
-	Check(t, p.Stop("n3"))
-	o := p.Nodes["n3"]
-	o.Members = append([]broker.Member(nil), o.Members...)
-	o.Members[0].Peer = p.Node("n1").OperatorAddress().String()
-	defer Try(broker.Open(t.Context(), o)).In(t).Close()
-	s := p.Finds(`settings_differ cluster.members: "n1=[^,]* on n3; n1=`, "link_down n3.*to n1")
-	if s.Health == admin.HealthOK || s.CanLose != 0 {
-		t.Errorf("without a link, the cluster is %s and can lose %d", s.Health, s.CanLose)
-	}
 }
 
 func TestDoctorCertificates(t *testing.T) { Simulate(t, testDoctorCertificates) }

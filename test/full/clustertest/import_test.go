@@ -9,9 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/client"
-	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/sys/files"
 	. "github.com/sealmq/sealmq/test/fixture"
 )
@@ -26,11 +24,11 @@ func exportAround(b LargeBox, body []byte) (first, second *bytes.Reader) {
 	return first, b.Export()
 }
 
-// A cluster at level 3 would lose messages in each of these imports, and report success.
-func TestImportAtLevel3(t *testing.T) { Simulate(t, testImportAtLevel3) }
+// An import drops no message, shortens no TTL, and stores no message without its pieces.
+func TestImportLosesNothing(t *testing.T) { Simulate(t, testImportLosesNothing) }
 
-func testImportAtLevel3(t *testing.T) {
-	s := NewSite(t, 1, 1, WithSmallPieces, func(o *broker.Options) { o.Testing.Level = 3 })
+func testImportLosesNothing(t *testing.T) {
+	s := NewSite(t, 1, 1, WithSmallPieces)
 	one, two, three, large := []byte("1"), []byte("2"), []byte("3"), Sealed(6*SmallPiece)
 
 	full := s.LargeBox(t, "full")
@@ -50,7 +48,8 @@ func testImportAtLevel3(t *testing.T) {
 	short.Set(client.TTLSetting(time.Hour))
 	long := short.Export()
 	short.Remove()
-	short.Load(long).Fails(t, client.CodeUnsupported)
+	short.Load(long).In(t)
+	short.Drain(one)
 
 	kept := s.LargeBox(t, "kept")
 	first, second := exportAround(kept, large)
@@ -60,7 +59,6 @@ func testImportAtLevel3(t *testing.T) {
 	if len(uploads) != 1 || uploads[0].Expires.Sub(uploads[0].LastPiece) < 13*24*time.Hour {
 		t.Fatalf("the pieces do not wait for the next export: %+v", uploads)
 	}
-	Try(s.Owner.DiscardUploads(t.Context(), "kept", uploads[0].Seq)).Fails(t, client.CodeUnsupported)
 	kept.Load(second).In(t)
 	kept.Drain(large)
 
@@ -68,11 +66,6 @@ func testImportAtLevel3(t *testing.T) {
 	first, second = exportAround(expiring, large)
 	expiring.Remove()
 	expiring.Load(first).In(t)
-	expiring.Load(second).Fails(t, client.CodeUnsupported)
-
-	Check(t, admin.New(s.Admin).FinishUpgrade(t.Context()))
-	short.Load(long).In(t)
-	short.Drain(one)
 	Try(s.Owner.DiscardUploads(t.Context(), "expiring", expiring.Uploads()[0].Seq)).In(t)
 	expiring.Load(second).In(t)
 	expiring.Drain(large)

@@ -299,15 +299,14 @@ func (f *fleet) readdress(name string) broker.Member {
 	return to
 }
 
-func TestNodeMovesWithRowsFromBeforeTheUpgrade(t *testing.T) {
-	Simulate(t, testNodeMovesWithRowsFromBeforeTheUpgrade)
+func TestNodeMovesWithRowsFromBelowTheFloor(t *testing.T) {
+	Simulate(t, testNodeMovesWithRowsFromBelowTheFloor)
 }
 
-func testNodeMovesWithRowsFromBeforeTheUpgrade(t *testing.T) {
-	f := newFleet(t, 3, func(o *broker.Options) { o.Testing.Level = 3 })
+func testNodeMovesWithRowsFromBelowTheFloor(t *testing.T) {
+	f := newFleet(t, 3)
 	f.reaches("n1 n2 n3")
-	Check(t, f.ops.FinishUpgrade(t.Context()))
-	f.down("n3") // Its stores have not been flushed since.
+	f.down("n3") // Its stores have not been flushed since its groups were raised.
 	to := f.readdress("n3")
 	f.launch("n3")
 	Eventually(t, "the new address", func() bool {
@@ -410,19 +409,6 @@ func testFullDiskOfANewNode(t *testing.T, room int64) {
 		Eventually(t, "n4 to count as dead", func() bool { return f.ops.ForceOutNode(t.Context(), "n4") == nil })
 	}
 	f.reaches("n1 n2 n3")
-	f.finish()
-}
-
-func TestNodesNeedAFinishedUpgrade(t *testing.T) { Simulate(t, testNodesNeedAFinishedUpgrade) }
-
-func testNodesNeedAFinishedUpgrade(t *testing.T) {
-	f := newFleet(t, 5, func(o *broker.Options) { o.Testing.Level = 3 })
-	m := NewMember("n6")
-	f.refuses(f.ops.AddNode(t.Context(), m.Node, m.Client, m.Peer), "sealmq upgrade finish")
-	f.reaches("n1 n2 n3 n4 n5")
-	Check(t, f.ops.FinishUpgrade(t.Context()))
-	f.add("n6")
-	f.reaches("n1 n2 n3 n4 n5 n6")
 	f.finish()
 }
 

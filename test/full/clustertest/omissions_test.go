@@ -8,8 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sealmq/sealmq/broker"
-	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/restore"
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
@@ -31,7 +29,7 @@ func eraseAndShip(s *Site, mailbox string) {
 func TestOmittedEntriesStayOmitted(t *testing.T) { Simulate(t, testOmittedEntriesStayOmitted) }
 
 func testOmittedEntriesStayOmitted(t *testing.T) {
-	s, ctx := NewSite(t, 1, 2, func(o *broker.Options) { o.Testing.Level = machine.LevelOmissions - 1 }), t.Context()
+	s, ctx := NewSite(t, 1, 2), t.Context()
 	s.Create("kept", "gone")
 	s.Send("kept", 0, 3, 10)
 	s.BackUp()
@@ -51,8 +49,6 @@ func testOmittedEntriesStayOmitted(t *testing.T) {
 		if first {
 			all := Try(restore.ListLedger(ctx, o.From.Backup, o.From.Ledger)).In(t)
 			o.From.Omit = slices.DeleteFunc(all, func(item restore.LedgerItem) bool { return item.Mailbox == "gone" })
-		} else if level := o.From.Backup.Summary.Level; level < machine.LevelOmissions {
-			t.Errorf("a version with level %d could restore this backup, and would ignore its omissions", level)
 		}
 		s.Kill()
 		var got *restore.Restored

@@ -74,7 +74,6 @@ func TestPatternsOnTheWire(t *testing.T) {
 		SimulateSubtest(t, name, func(t *testing.T) {
 			c := StartCluster(t, 1, 1, nil)
 			c.Grant(t, "owner", wire.ActionManage, ">")
-			c.AwaitLevel(t)
 			test(t, c)
 		})
 	}

@@ -88,7 +88,7 @@ func testRestoredClusterWaitsForAMajorityAndAnOperator(t *testing.T) {
 		t.Errorf("two of five open: %v", err)
 	}
 	Check(t, next.Start("west2"))
-	hello := &wire.Hello{MinVersion: wire.Version, MaxVersion: wire.Version}
+	hello := NewHello()
 	for _, name := range next.Up() {
 		Refused(t, NewConn(t, next.Handshake(t, name, old)).Call(hello), wire.CodeUnavailable)
 		Refused(t, NewConn(t, next.Handshake(t, name, next.Certificate(t, "new"))).Call(hello),

@@ -2,7 +2,6 @@ package clustertest
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -11,7 +10,6 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker"
-	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/manage/local"
@@ -119,15 +117,6 @@ func (c *jobChain) awaitJobs(t *testing.T, count int64) {
 			return finished
 		})
 	}
-}
-
-func TestLeaderZoneWaitsForItsLevel(t *testing.T) {
-	Simulate(t, func(t *testing.T) {
-		s := NewSite(t, 1, 1, withOwnZone, func(o *broker.Options) { o.Testing.Level = machine.LevelLeaderZone - 1 })
-		if err := admin.New(s.Admin).SetLeaderZone(t.Context(), "site-n1"); !errors.Is(err, client.CodeUnsupported) {
-			t.Errorf("got %v", err)
-		}
-	})
 }
 
 func TestLeaderZoneWithoutNodesIsReported(t *testing.T) {

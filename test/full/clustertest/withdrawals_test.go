@@ -18,7 +18,7 @@ import (
 func TestWithdrawalLasts(t *testing.T) { Simulate(t, testWithdrawalLasts) }
 
 func testWithdrawalLasts(t *testing.T) {
-	s, ctx, dir := NewSite(t, 1, 1, BelowWithdrawals), t.Context(), TempDir(t)
+	s, ctx, dir := NewSite(t, 1, 1), t.Context(), TempDir(t)
 	o := Try(ca.CreateOrganisation(dir)).In(t)
 	title, other := s.GivesTitle(o, "news"), s.GivesTitle(o, "other")
 	fast := *title // A clock was ahead.
@@ -27,7 +27,6 @@ func testWithdrawalLasts(t *testing.T) {
 	Check(t, fast.Sign(Try(pki.ReadSigningKey(dir+"/org.key")).In(t)))
 	Check(t, admin.New(s.Admin).PutStatements(ctx, ca.Encode(&fast)))
 	s.BackUp()
-	Check(t, admin.New(s.Admin).FinishUpgrade(ctx))
 	Check(t, admin.New(s.Admin).WithdrawTitles(ctx, ca.Encode(title, &fast)))
 	s.RefusesTitle(title)
 

@@ -38,7 +38,7 @@ func testBlockShutsAnOwnerOut(t *testing.T) {
 		refuses := func() bool {
 			conn := NewConn(t, c.Handshake(t, node, c.Certificate(t, "leaver")))
 			defer conn.Close()
-			f, refused := conn.Call(&wire.Hello{MinVersion: 1, MaxVersion: 1}).(*wire.Failure)
+			f, refused := conn.Call(NewHello()).(*wire.Failure)
 			return refused && f.Code == wire.CodeUnauthenticated
 		}
 		if slices.Contains(block.Late, node) {

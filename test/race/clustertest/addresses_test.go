@@ -1,14 +1,10 @@
 package clustertest
 
 import (
-	"errors"
 	"fmt"
 	"sync"
 	"testing"
 
-	"github.com/sealmq/sealmq/broker"
-	"github.com/sealmq/sealmq/broker/machine"
-	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	. "github.com/sealmq/sealmq/test/fixture"
 	"github.com/sealmq/sealmq/wire"
@@ -57,33 +53,21 @@ func testConcurrentAddressChangesAreAllKept(t *testing.T) {
 }
 
 func TestRestoreKeepsLaterAddressRules(t *testing.T) {
-	for _, level := range []uint8{machine.LevelAddresses - 1, machine.LevelAddresses} {
-		SimulateSubtest(t, fmt.Sprint("backup at level ", level), func(t *testing.T) {
-			s, ctx := NewSite(t, 1, 2, func(o *broker.Options) { o.Testing.Level = level }), t.Context()
-			add, remove := (*admin.Client).AddAddresses, (*admin.Client).RemoveAddresses
-			if level < machine.LevelAddresses {
-				_, _, err := admin.New(s.Admin).AddAddresses(ctx, ChangeOf("shop", FarAway))
-				if !errors.Is(err, client.CodeUnsupported) {
-					t.Errorf("a rule below its level: %v", err)
-				}
-				s.BackUp()
-				Check(t, admin.New(s.Admin).FinishUpgrade(ctx))
-			}
-			s.ChangeAddresses(add, "shop", "10.2.0.0/16")
-			s.ChangeAddresses(add, "shop", FarAway)
-			if level == machine.LevelAddresses {
-				s.BackUp()
-			}
-			s.ChangeAddresses(remove, "shop", FarAway) // The ledger has this state already.
-			s.ChangeAddresses(add, "apps.>", FarAway)
-			Eventually(t, "the ledger", func() bool {
-				return Try(admin.New(s.Admin).Backups(ctx)).In(t).LedgerShipped == 4
-			})
-			next, result := s.Lose()
-			got := addressRules(next)
-			if got != "apps.>[192.0.2.0/24]shop[10.2.0.0/16]" || len(result.Addresses) != 2 {
-				t.Errorf("the rules are %s, and the restore reports %d", got, len(result.Addresses))
-			}
+	Simulate(t, func(t *testing.T) {
+		s, ctx := NewSite(t, 1, 2), t.Context()
+		add, remove := (*admin.Client).AddAddresses, (*admin.Client).RemoveAddresses
+		s.ChangeAddresses(add, "shop", "10.2.0.0/16")
+		s.ChangeAddresses(add, "shop", FarAway)
+		s.BackUp()
+		s.ChangeAddresses(remove, "shop", FarAway) // The ledger has this state already.
+		s.ChangeAddresses(add, "apps.>", FarAway)
+		Eventually(t, "the ledger", func() bool {
+			return Try(admin.New(s.Admin).Backups(ctx)).In(t).LedgerShipped == 4
 		})
-	}
+		next, result := s.Lose()
+		got := addressRules(next)
+		if got != "apps.>[192.0.2.0/24]shop[10.2.0.0/16]" || len(result.Addresses) != 2 {
+			t.Errorf("the rules are %s, and the restore reports %d", got, len(result.Addresses))
+		}
+	})
 }

@@ -57,7 +57,6 @@ func TestEveryChangeIsAudited(t *testing.T) {
 
 func startAuditTable(t *testing.T, who string) *auditTable {
 	c := StartCluster(t, 1, 1, func(o *broker.Options) { o.Program = new(slowProgram) })
-	c.AwaitLevel(t)
 	a := &auditTable{
 		Cluster: c, t: t, who: who, box: wire.MailboxRef{Slot: wire.SlotOf(tableBox), ID: Random16()},
 		reader: c.Leader(t, "operator/admin", 0), seen: map[wire.Type][]string{},

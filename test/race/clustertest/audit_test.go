@@ -5,8 +5,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/audit"
+	"github.com/sealmq/sealmq/internal/release"
 	"github.com/sealmq/sealmq/internal/sys/network"
 	. "github.com/sealmq/sealmq/test/fixture"
 	"github.com/sealmq/sealmq/wire"
@@ -49,15 +49,19 @@ func testNodeThatMissedTheStartOfTheAuditLog(t *testing.T) {
 		o.PeerListener = valves[name]
 		c.Nodes[name] = o
 	}
-	Check(t, c.Start("n1", "n2"))
+	Check(t, c.Launch("n1", "n2")) // They wait a moment for n3, before they raise their groups.
+	Eventually(t, "fresh grants", func() bool { return c.Node("n1").Control().Fresh() && c.Node("n2").Control().Fresh() })
 	late := "n2"
-	if c.LeaderOf(t, 0) == late {
+	if c.Node("n1").Control().Leader() == late {
 		late = "n1"
 	}
 	open := valves[late].Shut()
 	defer open()
-	Check(t, c.Start("n3"))
-	Eventually(t, "an audit log", func() bool { return c.Node("n3").Control().Level() >= machine.LevelAudit })
+	Check(t, c.Launch("n3"))
+	Eventually(t, "an audit log", func() bool { return c.Node("n3").Control().Level() >= release.FloorLevel })
+	if !c.Node(late).Control().Fresh() || c.Node(late).Control().Level() >= release.FloorLevel {
+		t.Fatalf("%s is not in the state that the test needs", late)
+	}
 
 	conn := c.Dial(t, late, "operator/admin")
 	_, refused := conn.Call(&wire.KeyRotate{}).(*wire.Failure)

@@ -6,8 +6,6 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker"
-	"github.com/sealmq/sealmq/broker/machine"
-	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/backup"
 	. "github.com/sealmq/sealmq/test/fixture"
 	"github.com/sealmq/sealmq/wire"
@@ -139,22 +137,4 @@ func TestErasureWinsOverASlowBackup(t *testing.T) {
 			next.Has("stays", 0, 10)
 		})
 	}
-}
-
-func TestBackupsAreExactFromTheirLevel(t *testing.T) {
-	Simulate(t, func(t *testing.T) {
-		var hook CutHook
-		s := NewSite(t, 3, 2, hook.Install, func(o *broker.Options) { o.Testing.Level = machine.LevelExactBackups - 1 })
-		hook.Set(func(string, uint8) { t.Error("a node got a request that older versions do not know") })
-		defer s.CirculateJob()()
-		s.BackUp()
-		s.WantInexact("level")
-		_, goOn := s.Stalled()
-		Check(t, admin.New(s.Admin).FinishUpgrade(t.Context()))
-		Check(t, goOn())
-		s.WantInexact("level")
-		hook.Store(nil)
-		s.BackUp()
-		s.WantExactWithJob()
-	})
 }

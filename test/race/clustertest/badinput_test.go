@@ -168,7 +168,7 @@ func firstError(address string, config *tls.Config) error {
 	defer raw.Close()
 	raw.SetDeadline(time.Now().Add(Patience))
 	// With TLS 1.3, a client learns that it was refused only when it reads.
-	raw.Write(wire.AppendFrame(nil, 1, &wire.Hello{MinVersion: 1, MaxVersion: 1}))
+	raw.Write(wire.AppendFrame(nil, 1, NewHello()))
 	_, err = raw.Read(make([]byte, 1))
 	return err
 }
@@ -177,7 +177,7 @@ func TestHelloIsRefused(t *testing.T) {
 	c := Common.Get(t)
 	unharmed := Bystander(t, c)
 	hello := func(change func(*wire.Hello)) []byte {
-		h := &wire.Hello{MinVersion: 1, MaxVersion: 1, Client: "test", Cluster: c.ID}
+		h := c.Hello()
 		change(h)
 		return wire.AppendFrame(nil, 7, h)
 	}
@@ -190,6 +190,8 @@ func TestHelloIsRefused(t *testing.T) {
 	}{
 		{"newer versions", hello(func(h *wire.Hello) { h.MinVersion, h.MaxVersion = 2, 255 }), 7,
 			wire.CodeUnsupportedVersion},
+		{"0.4.0", hello(func(h *wire.Hello) { h.Capabilities &^= wire.ClientLongTTL }), 7, wire.CodeUnsupportedVersion},
+		{"0.1.0", hello(func(h *wire.Hello) { h.Capabilities = 0 }), 7, wire.CodeUnsupportedVersion},
 		{"version 0", hello(func(h *wire.Hello) { h.MinVersion = 0 }), 0, wire.CodeBadRequest},
 		{"another cluster", hello(func(h *wire.Hello) { h.Cluster[0]++ }), 7, wire.CodeWrongCluster},
 		{"no magic", append([]byte{0, 0, 0, 40, 1, 0, 0, 0, 7}, make([]byte, 35)...), 0, wire.CodeBadRequest},
@@ -244,7 +246,7 @@ func TestFramesThatEndTheConnection(t *testing.T) {
 		bytes []byte
 		code  wire.Code
 	}{
-		{"a second hello", wire.AppendFrame(nil, 9, &wire.Hello{MinVersion: 1, MaxVersion: 1}), wire.CodeBadRequest},
+		{"a second hello", wire.AppendFrame(nil, 9, NewHello()), wire.CodeBadRequest},
 		{"a node's message", wire.AppendFrame(nil, 9, &wire.Done{}), wire.CodeBadRequest},
 		{"request 0", wire.AppendFrame(nil, 0, &wire.Ping{}), wire.CodeBadRequest},
 		{"an open request again", append(wire.AppendFrame(nil, 9, waiting), wire.AppendFrame(nil, 9,
@@ -320,7 +322,7 @@ func testConnectionsAreLimited(t *testing.T) {
 	c := StartCluster(t, 1, 1, func(o *broker.Options) { o.Connections = 2 })
 	first, second := c.Dial(t, "n1", "a"), c.Dial(t, "n1", "b")
 	third := NewConn(t, c.Handshake(t, "n1", c.Certificate(t, "c")))
-	Refused(t, third.Call(&wire.Hello{MinVersion: 1, MaxVersion: 1}), wire.CodeOverloaded)
+	Refused(t, third.Call(NewHello()), wire.CodeOverloaded)
 	if last, err := third.Ended(); last != nil || !IsEnd(err) {
 		t.Errorf("then came %v, %v", last, err)
 	}
@@ -329,7 +331,7 @@ func testConnectionsAreLimited(t *testing.T) {
 	Eventually(t, "a place", func() bool {
 		conn := NewConn(t, c.Handshake(t, "n1", c.Certificate(t, "c")))
 		defer conn.Close()
-		_, ok := conn.Call(&wire.Hello{MinVersion: 1, MaxVersion: 1}).(*wire.HelloReply)
+		_, ok := conn.Call(NewHello()).(*wire.HelloReply)
 		return ok
 	})
 }

@@ -8,9 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/client"
-	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/pki"
 	. "github.com/sealmq/sealmq/test/fixture"
 )
@@ -22,17 +20,13 @@ func TestPeek(t *testing.T) { Simulate(t, testPeek) }
 
 func testPeek(t *testing.T) {
 	var spy MailSpy
-	s := NewSite(t, 1, 1, WithSmallPieces, spy.Install, func(o *broker.Options) { o.Testing.Level = 3 })
+	s := NewSite(t, 1, 1, WithSmallPieces, spy.Install)
 	ctx, b := t.Context(), s.LargeBox(t, "jobs")
 	say := func(word string, opts ...client.SendOption) { b.Send([]byte(word), io.EOF, opts...).In(t) }
 	because := func(text string) client.NackOption { return client.Cause(errors.New(text)) }
 
-	// Before the upgrade is finished, nothing can be read and no error is stored. The client needs no restart.
 	say("old")
-	Check(t, b.Next().Nack(ctx, client.Final(), client.Fail(1), because("too early")))
-	Try(client.Collect(s.Owner.Peek(ctx, client.PeekFilter{Mailbox: "jobs"}))).Fails(t, client.CodeUnsupported)
-	b.Replay(client.ReplayOptions{}).Fails(t, client.CodeUnsupported)
-	Check(t, admin.New(s.Admin).FinishUpgrade(ctx))
+	Check(t, b.Next().Nack(ctx, client.Final()))
 	b.Set(client.KeepSetting(time.Hour))
 
 	// Every state, and every form of body.

@@ -113,7 +113,6 @@ func TestFanoutOnTheWire(t *testing.T) { Simulate(t, testFanoutOnTheWire) }
 
 func testFanoutOnTheWire(t *testing.T) {
 	c := StartCluster(t, 1, 2, func(o *broker.Options) { o.BodyBytes = 4096 })
-	c.AwaitLevel(t)
 	c.Grant(t, "ada", wire.ActionManage, "ada.>")
 	in := map[uint16][]wire.MailboxRef{}
 	for i := 0; len(in[1]) < 2 || len(in[2]) == 0; i++ {
@@ -121,8 +120,7 @@ func testFanoutOnTheWire(t *testing.T) {
 		in[c.GroupOf(name)] = append(in[c.GroupOf(name)], c.Mailbox(t, "ada", name))
 	}
 	a, b := in[1][0], in[1][1]
-	old := c.Dial(t, "n1", "ada")
-	conn := c.Dial(t, "n1", "ada", func(h *wire.Hello) { h.Capabilities |= wire.ClientShared })
+	conn := c.Dial(t, "n1", "ada")
 	want := func(m *wire.Fanout, codes ...wire.Code) {
 		t.Helper()
 		for i, r := range Retry[*wire.FanoutReply](t, conn, m).Results {
@@ -140,9 +138,6 @@ func testFanoutOnTheWire(t *testing.T) {
 	m.Sends[0].Items[0].Header.NotAfterMinutes -= 60
 	want(m, wire.CodeOK, wire.CodeMailboxGone, wire.CodeOK)
 
-	if d := Expect[*wire.Deliver](t, old.Call(Pull(a))); !bytes.Equal(d.Items[0].Sealed, m.Sends[0].Items[0].Sealed) {
-		t.Error("a client that knows no shared bodies has got more than the own part")
-	}
 	d := Expect[*wire.Deliver](t, conn.Call(Pull(b)))
 	if len(d.Items) != 1 || !bytes.Equal(d.Items[0].Sealed, slices.Concat(m.Sends[2].Items[0].Sealed, m.Shared)) {
 		t.Errorf("%d messages, or not both parts", len(d.Items))

@@ -62,7 +62,7 @@ func TestOneClientLeavesPlacesToOthers(t *testing.T) { Simulate(t, testOneClient
 func testOneClientLeavesPlacesToOthers(t *testing.T) {
 	for percent, want := range map[int][]int{25: {1, 1, 1, 1, 0, 5}, 0: {4, 1, 1, 1, 0, 5}} {
 		c := StartCluster(t, 1, 1, func(o *broker.Options) { o.Connections, o.SharePercent = 4, percent })
-		hello := &wire.Hello{MinVersion: 1, MaxVersion: 1, Client: "test", Cluster: c.ID}
+		hello := c.Hello()
 		for i, principal := range []string{"crowd", "b", "c", "d", "e", "operator/admin"} {
 			got := 0
 			for ; got < 5; got++ {
@@ -160,7 +160,7 @@ func testConnectionsFollowTheFileLimit(t *testing.T) {
 	limit.Store(160)
 	Eventually(t, "fewer clients", func() bool { return open.Load() <= 160/4 })
 	Expect[*wire.Pong](t, operator.Call(&wire.Ping{}))
-	hello := &wire.Hello{MinVersion: 1, MaxVersion: 1, Client: "test", Cluster: c.ID}
+	hello := c.Hello()
 	reply := NewConn(t, c.Handshake(t, "n1", c.Certificate(t, "crowd"))).Call(hello)
 	if f := Refused(t, reply, wire.CodeOverloaded); !strings.Contains(f.Detail, "limit of open files") {
 		t.Errorf("a client is told %q", f.Detail)

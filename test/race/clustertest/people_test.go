@@ -6,12 +6,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sealmq/sealmq/broker"
-	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/pki"
 	. "github.com/sealmq/sealmq/test/fixture"
-	"github.com/sealmq/sealmq/wire"
 )
 
 func TestAccessOfAPersonEnds(t *testing.T) {
@@ -47,29 +44,5 @@ func TestAccessOfAPersonEnds(t *testing.T) {
 			s.Admits(before, false)
 			s.Admits(SignIn(t, d.CA, who, time.Hour), false)
 		})
-	}
-}
-
-func TestLevel3HasNoAccountsQuotasOrAccessRecords(t *testing.T) {
-	Simulate(t, testLevel3HasNoAccountsQuotasOrAccessRecords)
-}
-
-func testLevel3HasNoAccountsQuotasOrAccessRecords(t *testing.T) {
-	s, ctx := NewSite(t, 1, 1, func(o *broker.Options) { o.Testing.Level = 3 }), t.Context()
-	s.Create("box")
-	operator := admin.New(s.Admin)
-	for i, err := range []error{
-		Try(operator.AddAccount(ctx, "ann", admin.Viewer)).Err,
-		s.Desk("web").Note(ctx, &wire.IssuerNote{URL: "https://mq.example.com"}),
-		operator.SetQuota(ctx, SiteOwner, 1),
-		operator.ForgetCertificates(ctx, SiteOwner),
-		Try(operator.Metadata(ctx, admin.MetadataQuery{Principal: SiteOwner})).Err,
-		Try(operator.AccessRecords(ctx, 1, 0, time.Time{})).Err,
-		Try(s.Owner.SetMailbox(ctx, "box", client.AuditSetting(true))).Err,
-		Try(s.Owner.CreateMailbox(ctx, "new", client.With(client.AuditSetting(true)))).Err,
-	} {
-		if !errors.Is(err, client.CodeUnsupported) {
-			t.Errorf("request %d: %v", i, err)
-		}
 	}
 }

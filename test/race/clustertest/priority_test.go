@@ -8,9 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/client"
-	"github.com/sealmq/sealmq/client/admin"
 	. "github.com/sealmq/sealmq/test/fixture"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -38,14 +36,11 @@ func wantPriorities(b LargeBox, want string) []*client.Message {
 func TestPriorities(t *testing.T) { Simulate(t, testPriorities) }
 
 func testPriorities(t *testing.T) {
-	s := NewSite(t, 1, 1, WithSmallPieces, func(o *broker.Options) { o.Testing.Level = 3 })
+	s := NewSite(t, 1, 1, WithSmallPieces)
 	ctx, job, large := t.Context(), []byte("job"), Sealed(3*SmallPiece)
 
-	// The upgrade must be finished, and a client that connected before that needs no restart.
 	b := s.LargeBox(t, "jobs")
-	b.Send(job, io.EOF, urgent).Fails(t, client.CodeUnsupported)
 	b.Send(job, io.EOF, client.WithPriority(client.PriorityNormal)).In(t)
-	Check(t, admin.New(s.Admin).FinishUpgrade(ctx))
 	b.Send(job, io.EOF, client.WithPriority(3)).Fails(t, client.CodeBadRequest)
 	b.Send(job, io.EOF, urgent, client.OrderKey("k")).Fails(t, client.CodeBadRequest)
 

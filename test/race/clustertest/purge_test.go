@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/audit"
@@ -18,11 +17,9 @@ import (
 func TestPurge(t *testing.T) { Simulate(t, testPurge) }
 
 func testPurge(t *testing.T) {
-	s := NewSite(t, 3, 1, WithSmallPieces, func(o *broker.Options) { o.Testing.Level = 3 })
+	s := NewSite(t, 3, 1, WithSmallPieces)
 	ctx, job, large, nothing := t.Context(), []byte("job"), Sealed(3*SmallPiece), func() {}
 	b := s.LargeBox(t, "jobs")
-	b.Purge(nothing).Fails(t, client.CodeUnsupported)
-	Check(t, admin.New(s.Admin).FinishUpgrade(ctx))
 	b.Purge(nothing, "lost").Fails(t, client.CodeBadRequest)
 	b.Set(client.KeepSetting(time.Hour))
 

@@ -40,14 +40,14 @@ func testReceiptsAreStoredOnceThroughFailovers(t *testing.T) {
 // must not make their mailbox skip those that follow the restore.
 func TestReceiptsSurviveARestore(t *testing.T) {
 	for name, groups := range map[string][2]uint16{"outbox first": {1, 3}, "target first": {3, 1}, "exact": {3, 1}} {
-		level := uint8(5)
-		if name == "exact" {
-			level++
-		}
 		SimulateSubtest(t, name, func(t *testing.T) {
 			var between atomic.Pointer[func()]
 			s := NewSite(t, 1, 3, func(o *broker.Options) {
-				o.Testing.Level = level
+				o.Testing.BeforeCutStep = func(step uint8) {
+					if step == CutCheck && name != "exact" { // The leaders then propose the points one by one.
+						time.Sleep(15 * time.Second)
+					}
+				}
 				o.Testing.AtPoint = func(group uint16) {
 					if do := between.Load(); group == 2 && do != nil {
 						(*do)()
@@ -58,10 +58,16 @@ func TestReceiptsSurviveARestore(t *testing.T) {
 			lab := PostboxIn(t, s.Cluster, SiteOwner, "lab", groups[1], OpensReceipts)
 			ids := lab.Ask(inbox, 5)
 			between.Store(new(func() {
+				if name != "exact" && s.Node("n1").Control().Backups().Run.Failures == 0 {
+					return // The first attempt insists on an exact backup, and fails.
+				}
 				inbox.Consume(3)
 				time.Sleep(time.Second)
 			}))
 			s.BackUp()
+			if name != "exact" {
+				s.WantInexact("leaders")
+			}
 			next, _ := s.Lose()
 			inbox.Connect(next.Cluster)
 			lab.Connect(next.Cluster)
@@ -72,20 +78,6 @@ func TestReceiptsSurviveARestore(t *testing.T) {
 			lab.Told(wire.ReceiptAcknowledged, inbox.Name, ids...)
 		})
 	}
-}
-
-func TestReceiptsBeforeTheUpgradeIsFinished(t *testing.T) {
-	Simulate(t, func(t *testing.T) {
-		c := StartCluster(t, 1, 1, func(o *broker.Options) { o.Testing.Level = 3 })
-		c.Grant(t, "lab", wire.ActionManage, ">")
-		lab := PostboxIn(t, c, "lab", "lab", 1)
-		if lab.Conn.Hello.Capabilities&wire.CapReceipts != 0 {
-			t.Error("the node announces receipts")
-		}
-		Results(t, lab.Conn.Call(lab.Asking(lab, 1)), wire.CodeUnsupported)
-		set := &wire.MailboxSet{Name: lab.Name, ID: lab.Ref.ID, Settings: []wire.SettingValue{OpensReceipts}}
-		Refused(t, lab.Conn.Call(set), wire.CodeUnsupported)
-	})
 }
 
 // An import keeps requests for receipts only where the importer could send, and takes the cluster's receipts only into

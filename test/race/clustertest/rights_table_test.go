@@ -223,7 +223,6 @@ func TestEveryMessageHasItsRight(t *testing.T) {
 	box := c.Mailbox(t, tableOwner, tableBox)
 	control := c.Leader(t, "operator/admin", 0)
 	Retry[*wire.GrantRemoveReply](t, control, &wire.GrantRemove{ID: creating})
-	c.AwaitLevel(t)
 	actors := []actor{
 		{name: tableOwner}, {name: "stranger"}, {"operator/admin", wire.ActionAdmin, ">"},
 		{"all-here", wire.AllActions, tableBox}, {"all-elsewhere", wire.AllActions, "*"},
@@ -389,7 +388,6 @@ func isDenial(answer wire.Message) bool {
 func TestOperatorsPutManyStatementsOnRenewal(t *testing.T) {
 	Simulate(t, func(t *testing.T) {
 		c := StartCluster(t, 1, 1, nil)
-		c.AwaitLevel(t)
 		c.Grant(t, "all", wire.AllActions, ">")
 		control := c.Leader(t, "operator/admin", 0)
 		m := new(wire.StatementPut)

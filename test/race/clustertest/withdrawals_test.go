@@ -1,11 +1,10 @@
 package clustertest
 
 import (
-	"slices"
 	"testing"
 	"time"
 
-	"github.com/sealmq/sealmq/client/admin"
+	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/audit"
 	"github.com/sealmq/sealmq/manage/ca"
 	. "github.com/sealmq/sealmq/test/fixture"
@@ -16,26 +15,21 @@ func TestWithdrawalBeforeTheUpgradeLasts(t *testing.T) {
 }
 
 func testWithdrawalBeforeTheUpgradeLasts(t *testing.T) {
-	s, ctx := NewSite(t, 1, 1, BelowWithdrawals), t.Context()
+	s, ctx := NewSite(t, 1, 1), t.Context()
 	o := Try(ca.CreateOrganisation(TempDir(t))).In(t)
-	one, two, back := s.GivesTitle(o, "one"), s.GivesTitle(o, "two"), s.GivesTitle(o, "back")
+	one, two := Try(o.SignTitle(SiteOwner, "one", 0)).In(t), Try(o.SignTitle(SiteOwner, "two", 0)).In(t)
+	back := s.GivesTitle(o, "back")
 	time.Sleep(time.Second)
-	Check(t, admin.New(s.Admin).WithdrawTitles(ctx, ca.Encode(one, two, back)))
-	Check(t, admin.New(s.Admin).PutStatements(ctx, ca.Encode(back)))
-	isOther := func(act string) bool { return act != audit.StatementPut }
-	events := func() int {
-		return len(slices.DeleteFunc(s.ActsOf("operator/admin"), isOther))
-	}
-	if !s.ShowsTitle(back) || events() > 0 {
-		t.Error("the released level has changed")
-	}
+	// Below level 5, a withdrawal left only this event. The third title was stored again afterwards.
+	Try(s.Node("n1").Control().Commit(ctx, &machine.Audit{Act: audit.Act{
+		Principal: "operator/admin", Kind: audit.TitleWithdraw, Subject: SiteOwner, Detail: "resource=one titles=3",
+	}})).In(t)
 
-	Check(t, admin.New(s.Admin).FinishUpgrade(ctx))
 	s.RefusesTitle(one)
 	s.RefusesTitle(two)
+	if !s.ShowsTitle(back) {
+		t.Error("a title that was stored again is gone")
+	}
 	s.GivesTitle(o, "back")
 	s.GivesTitle(o, "one")
-	if n := events(); n != 1 {
-		t.Errorf("a renewal and a new title have %d events", n)
-	}
 }

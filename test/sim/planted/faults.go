@@ -40,7 +40,7 @@ var faults = []fault{
 		name: "clock-jump", fixedIn: "7bd63bfc",
 		symptom: "is not lost|is lost|before it is due|counts of a mailbox|clock_skew",
 		edits: []overlay.Edit{
-			{File: "broker/node/group_time.go", Old: "case t.rules.Level() < machine.LevelSetTime:", New: "case true:"},
+			{File: "broker/node/group_time.go", Old: "\tcase confirming:", New: "\tcase true:\n\tcase confirming:"},
 			{File: "broker/node/clock.go", Old: "\tn.clock.stepIfFarOff()\n", New: "\n"},
 		},
 	},
@@ -138,13 +138,13 @@ var faults = []fault{
 		// A message that its receiver handed back vanishes when it expires, instead of becoming a dead letter.
 		name: "returned-message-vanishes", fixedIn: "0e8598b4",
 		symptom: "is not lost|counts of a mailbox",
-		edits:   replace("broker/machine/transition.go", "return t.level >= LevelDeadExpiry &&", "return false &&"),
+		edits:   replace("broker/machine/transition.go", "return t.level >= levelDeadExpiry &&", "return false &&"),
 	},
 	{
 		// An import into a mailbox with overflow=drop-oldest evicts its own messages, and reports them as stored.
 		name: "import-drops-messages", fixedIn: "ec4c64fa",
 		symptom: "is not lost|counts of a mailbox|messages were dropped",
-		edits:   replace("broker/machine/capacity.go", "!(c.imported && rows.level >= LevelWholeImport)", "true"),
+		edits:   replace("broker/machine/capacity.go", "!(c.imported && rows.level >= levelWholeImport)", "true"),
 	},
 	{
 		// An idle node never compacts bodies/, so the bodies of consumed messages stay on its disk.
@@ -196,7 +196,8 @@ var faults = []fault{
 		name: "backup-uncut", symptom: "an exact backup lacks the job",
 		edits: []overlay.Edit{
 			{File: "broker/internal/backups/cut.go", Old: "return e.o.PointTimeout / cutShare", New: "return 0"},
-			{File: "broker/internal/backups/cut.go", Old: "= exactness.Level", New: "= exactness.Exact"},
+			{File: "broker/internal/backups/cut.go", Old: "\tinsists :=",
+				New: "\tif w.exactness = exactness.Exact; true {\n\t\treturn w.openSources(ctx)\n\t}\n\tinsists :="},
 			{File: "broker/internal/backups/runner.go", Old: "g.CommitPoint(ctx, point)",
 				New: "time.Sleep(time.Duration(group) * fastPoll); g.CommitPoint(ctx, point)"},
 		},
@@ -253,8 +254,8 @@ var faults = []fault{
 		// The withdrawal of a title makes the receipts that its holder has signed look forged.
 		name: "receipts-look-forged", fixedIn: "ab28c52c", profile: "months",
 		symptom: "lacks the receipt.*not known to own",
-		edits: replace("broker/internal/names/past_statements.go", "if control.Level() < machine.LevelPastTitles {",
-			"if true || control.Level() < machine.LevelPastTitles {"),
+		edits: replace("broker/internal/names/past_statements.go", "if err != nil || len(past) >= org.",
+			"if true || len(past) >= org."),
 	},
 	{
 		// The rejects of a broken worker count, also for late tries.
