@@ -22,8 +22,6 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/internal/pki"
-	"github.com/sealmq/sealmq/manage/local"
-	"github.com/sealmq/sealmq/manage/provision"
 	"github.com/sealmq/sealmq/manage/renewal"
 	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/test/harness"
@@ -126,24 +124,6 @@ func TestBadFilesAreRefused(t *testing.T) {
 		if !isConfigError(err, want) {
 			t.Errorf("%s: got %v, want %q", setting, err, want)
 		}
-	}
-}
-
-func TestDoesNotStartBelowLevel4(t *testing.T) {
-	t.Parallel()
-	created := get(local.Provision(local.Options{Dir: filepath.Join(t.TempDir(), "old"), Nodes: 1}))
-	node := &created.Nodes[0].Options
-	node.Testing.Level, node.JournalSegmentBytes, node.JournalBytes = 3, 256<<10, 16<<20
-	t.Cleanup(created.Close)
-	must(errors.Join(provision.AddAdmin(created), created.Start(t.Context())))
-	f := &fixture{t: t, dir: t.TempDir(), began: time.Now()}
-	get(provision.NewIssuer(provision.Issuer{
-		Name: "web", CA: tree.CADir(created.Dir), Context: get(client.LoadContext(tree.ContextFile(created.Dir))),
-		Out: f.dir, URL: "http://localhost",
-	}))
-	_, err := f.tryStart("http://localhost:PORT", "")
-	if !isConfigError(err, "sealmq upgrade finish") {
-		t.Errorf("got %v", err)
 	}
 }
 

@@ -28,9 +28,6 @@ func (s *Server) upkeep(ctx context.Context, ready func()) error {
 		switch code := codeOf(err); {
 		case errors.As(err, new(ConfigError)):
 			return err
-		case code == client.CodeUnsupported:
-			return ConfigError{fmt.Errorf("accounts need feature level 4. Upgrade all nodes, and when you need no "+
-				"rollback, run sealmq upgrade finish: %w", err)}
 		case code == client.CodeUnauthenticated, code == client.CodeWrongCluster:
 			return ConfigError{fmt.Errorf("the cluster does not accept %s: %w", s.pages.Issuer.Principal(), err)}
 		}

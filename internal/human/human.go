@@ -38,23 +38,3 @@ func Span(seconds int64) string {
 	}
 	return fmt.Sprintf("%d days", seconds/(24*3600))
 }
-
-// Version formats the version that a node reports. The releases up to 0.6.0 report their commit, which Version
-// translates to the release number.
-func Version(reported string) string {
-	switch reported {
-	case "v0.0.0-20261220221524-5ac0023f1717":
-		return "v0.1.0"
-	case "v0.0.0-20261226025747-994fcfddd8cc":
-		return "v0.2.0"
-	case "v0.3.0-dev.20261231074435-4fd92e214bb5":
-		return "v0.3.0"
-	case "v0.4.0-dev.20270101200112-ef7d85e69295":
-		return "v0.4.0"
-	case "v0.5.0-dev.20270103021851-cd9466f33470":
-		return "v0.5.0"
-	case "v0.6.0-dev.20270104143222-30cb4848325b":
-		return "v0.6.0"
-	}
-	return reported
-}

@@ -73,18 +73,16 @@ func (c Cluster) readState(ctx context.Context, mayGuess bool) (*state, error) {
 		}
 		s.grants[grantOf(g)], s.grantIDs[grantOf(g)] = g.Limits, g.ID
 	}
-	var certificates []*pki.Certificate
-	var statements []*org.Statement
-	if known.Complete { // Earlier feature levels have no quotas, certificates or statements.
-		if err := s.readQuotas(ctx, cluster); err != nil {
-			return nil, err
-		}
-		if certificates, err = readCertificates(ctx, cluster); err != nil {
-			return nil, err
-		}
-		if statements, err = readStatements(ctx, cluster); err != nil {
-			return nil, err
-		}
+	if err := s.readQuotas(ctx, cluster); err != nil {
+		return nil, err
+	}
+	certificates, err := readCertificates(ctx, cluster)
+	if err != nil {
+		return nil, err
+	}
+	statements, err := readStatements(ctx, cluster)
+	if err != nil {
+		return nil, err
 	}
 	issued := c.listIssued()
 	if s.organisation, err = c.findOrganisation(slices.Concat(certificates, issued), statements, mayGuess); err != nil {

@@ -49,7 +49,7 @@ func StatusOf(s *admin.Status) Status {
 	}
 	for _, n := range s.Nodes {
 		node := StatusNode{
-			Node: n.Node, Address: n.Address, State: n.State, Version: human.Version(n.Version), Zone: n.Zone,
+			Node: n.Node, Address: n.Address, State: n.State, Version: n.Version, Zone: n.Zone,
 			CanLose: s.CanLoseNode(n.Node), CertificateEnds: Time(n.CertificateEnds), SlowDisk: n.SlowDisk,
 		}
 		if i := n.Info; i != nil {
@@ -436,7 +436,7 @@ func CapacityOf(s *admin.Status, l Load) Capacity {
 		}
 		voters := 0
 		for _, n := range s.Nodes {
-			if g.Voters == nil || slices.Contains(g.Voters, n.Node) { // In older versions, every node votes.
+			if slices.Contains(g.Voters, n.Node) {
 				held[n.Node]++
 				voters++
 			}

@@ -18,10 +18,7 @@ func MissingNodesOf(missing []admin.MissingNode) []MissingNode {
 	items := []MissingNode{}
 	for _, m := range missing {
 		reason := "it has not answered"
-		switch {
-		case errors.Is(m.Err, client.CodeUnsupported):
-			reason = "it runs an older version"
-		case errors.Is(m.Err, client.CodeUnreachable):
+		if errors.Is(m.Err, client.CodeUnreachable) {
 			reason = "it is unreachable"
 		}
 		items = append(items, MissingNode{m.Node, reason})

@@ -93,10 +93,6 @@ func (d Restored) Render(p *Page) {
 		d.Cluster.Render(p)
 		p.Line("and:   sealmq --context %s backup open", shell.Quote(d.Cluster.Context))
 	}
-	if d.Cluster != nil && d.Groups != d.BackupGroups {
-		p.Line("\nThe number of groups has changed. Restart all receivers and sidecars of version 0.2.0 or older\n" +
-			"that use a wildcard pattern. Until then, they miss some mailboxes and report no error.")
-	}
 }
 
 // renderDryRun prints the mailboxes and the rights that a restore would bring back.

@@ -27,7 +27,7 @@ var RestoreDifferences = []Difference{
 	{"certificates", "There is a new admin. renew has you confirm what the kit lacks, and needs unused ones as files"},
 	{"audit_log", "The audit log continues from the backup, with events for the restore and the ledger"},
 	{"history", "The history of traffic and health starts empty"},
-	{"level", "The feature level rises if the ledger or --groups needs that"},
+	{"level", "A backup from an older release rises to the feature level of the previous one"},
 }
 
 // OlderGroup is a mail group that a backup has from an earlier one.

@@ -123,7 +123,7 @@ func (o *Organisation) archiveName(s *org.Statement) error {
 }
 
 // PastStatements encodes the history, and what the register has besides current, as past statements. A cluster stores
-// such a statement only if it has the same from another key. Nodes of version 0.3.0 refuse them with bad_request.
+// such a statement only if it has the same from another key.
 func (o *Organisation) PastStatements(current []*org.Statement) (encoded [][]byte, err error) {
 	all, unread := o.Statements()
 	history, err := o.History()

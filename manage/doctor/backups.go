@@ -21,9 +21,6 @@ func isOverdue(b *admin.Backups, now time.Time) bool {
 	return every > 0 && now.Sub(b.Newest.Time) > min(3*every+lateShort, 2*every+lateLong)
 }
 
-// releasedLevel is the feature level of 0.2.0.
-const releasedLevel = 3
-
 // Backups returns the findings about a cluster's backups that keep their state from being OK.
 func Backups(b *admin.Backups, now time.Time) []Finding {
 	d := &diagnosis{Facts: &Facts{Now: now, Status: &admin.Status{Backups: b}}}
@@ -100,10 +97,9 @@ func (d *diagnosis) checkBackupExactness() {
 	}
 	k, next := backupInexact, "sealmq backup create"
 	switch b.Inexact {
-	case exactness.Level.Reason(): // Every upgrade passes through this state.
+	case exactness.Level.Reason(): // The newest backup is from before an upgrade.
 		k.Severity = Note
 		k.rank = noSchedule.rank
-		next = "once the cluster is at feature level 6: " + next
 	case exactness.Erasure.Reason(), exactness.Disk.Reason():
 		next += "; if this recurs, raise the rate limit of backups or use a faster destination"
 	case exactness.Partial.Reason():
@@ -121,10 +117,8 @@ func (d *diagnosis) checkBackupState() {
 		return
 	}
 	// A cluster that was restored has had backups, so it is not without them by choice, unless an operator has said so.
-	// Nodes of 0.2.0 cannot be told.
-	older := slices.ContainsFunc(d.Status.Nodes, func(n admin.NodeStatus) bool { return n.Level == releasedLevel })
 	missed := func(k Kind) Kind {
-		if !b.Restored.IsZero() && (older || slices.Contains(b.ToDo, unfinishedBackups)) {
+		if !b.Restored.IsZero() && slices.Contains(b.ToDo, unfinishedBackups) {
 			k.Severity, k.rank = Warning, backupFailing.rank
 		}
 		return k

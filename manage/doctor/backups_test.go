@@ -11,6 +11,7 @@ func soundBackups(now time.Time) *admin.Backups {
 	return &admin.Backups{
 		Signer: "0a", Newest: admin.Backup{Time: now}, Schedule: admin.BackupSchedule{Every: 24 * time.Hour},
 		Nodes: []admin.BackupNode{{Node: "n1", Tested: true}, {Node: "n2", Reason: "it is down"}},
+		Kit:   admin.BackupKit{Made: now, Digest: KitDigest("0a", "", nil, nil)},
 	}
 }
 

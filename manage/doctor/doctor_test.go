@@ -56,6 +56,7 @@ func TestDiagnose(t *testing.T) {
 		{"no_leader", func() { f.Status.Health, f.Status.Groups[0].Leader = admin.HealthNoLeader, "" }},
 		{"upgrade_unfinished", func() { f.Status.Groups[0].Level = 2 }},
 		{"versions_differ not_checked", func() { f.Status.Groups[0].Level, n.Level, n.Info = 2, 2, nil }},
+		{"link_down", func() { n.Info.Peers = []wire.PeerInfo{{Node: "n1"}} }},
 		{"clock_wrong", func() { f.Status.ClockAhead = -time.Hour }},
 		{"time_held", func() { f.Status.TimeHeld = time.Hour }},
 		{"time_ahead", func() { f.Status.TimeAhead, f.Status.ClockAhead = time.Hour, -time.Hour }},

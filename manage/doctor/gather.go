@@ -69,7 +69,7 @@ func (f *Facts) AskCluster(ctx context.Context, c *client.Client) {
 		defer f.askNodes(ctx, c) // last, because a key service may use up the time
 	}
 	if f.Security != nil {
-		f.Security.readPermissions(ctx, c, f.Status)
+		f.Security.readPermissions(ctx, c)
 	}
 	f.Troubled, err = c.SurveyMailboxes(ctx, client.SurveyOptions{
 		Troubles: wire.KnownTroubles, By: wire.OrderAge, Limit: 100,
@@ -119,7 +119,7 @@ func (f *Facts) noteFailure(what string, err error) {
 	_, remote := errors.AsType[*client.Error](err)
 	switch {
 	case err == nil:
-	case !remote, errors.Is(err, client.CodePermissionDenied), errors.Is(err, client.CodeUnsupported):
+	case !remote, errors.Is(err, client.CodePermissionDenied):
 		f.Unchecked[what] = errorWithoutHint(err)
 	default:
 		f.Failed[what] = errorWithoutHint(err)

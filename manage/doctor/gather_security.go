@@ -19,7 +19,7 @@ type Security struct {
 	Principals *admin.Principals
 	Accounts   []admin.Account
 	Quotas     []admin.Usage
-	Names      *Names // nil below feature level 4
+	Names      *Names
 
 	OperatorJobs []string // the principals of programs that are operators
 
@@ -30,12 +30,9 @@ type Security struct {
 	SoughtKeys  bool // if SigningKeys is nil, a finding says so
 }
 
-// levelPeople is the feature level from which a cluster has accounts and signed names.
-const levelPeople = 4
-
 // readPermissions fills s with the cluster's principals, grants, accounts, quotas, signed names and address rules. It
-// stops at the first error, which it leaves in s.Err. status is nil if the caller may not see it.
-func (s *Security) readPermissions(ctx context.Context, c *client.Client, status *admin.Status) {
+// stops at the first error, which it leaves in s.Err.
+func (s *Security) readPermissions(ctx context.Context, c *client.Client) {
 	// This comes first, because it fails for a caller that would see only some of the grants.
 	if s.Principals, s.Err = admin.New(c).Principals(ctx, ""); s.Err != nil {
 		return
@@ -43,19 +40,17 @@ func (s *Security) readPermissions(ctx context.Context, c *client.Client, status
 	if s.Grants, s.Err = client.Collect(admin.New(c).Grants(ctx, admin.GrantFilter{})); s.Err != nil {
 		return
 	}
-	if status == nil || len(status.Groups) == 0 || status.Groups[0].Level >= levelPeople {
-		if s.Accounts, s.Err = client.Collect(admin.New(c).Accounts(ctx, admin.AccountFilter{})); s.Err != nil {
-			return
-		}
-		if s.OperatorJobs, s.Err = findOperatorJobs(ctx, c); s.Err != nil {
-			return
-		}
-		if s.Quotas, _, s.Err = admin.New(c).Quotas(ctx, ""); s.Err != nil {
-			return
-		}
-		if s.Names, s.Err = ReadNames(ctx, c, [32]byte{}); s.Err != nil {
-			return
-		}
+	if s.Accounts, s.Err = client.Collect(admin.New(c).Accounts(ctx, admin.AccountFilter{})); s.Err != nil {
+		return
+	}
+	if s.OperatorJobs, s.Err = findOperatorJobs(ctx, c); s.Err != nil {
+		return
+	}
+	if s.Quotas, _, s.Err = admin.New(c).Quotas(ctx, ""); s.Err != nil {
+		return
+	}
+	if s.Names, s.Err = ReadNames(ctx, c, [32]byte{}); s.Err != nil {
+		return
 	}
 	s.Addresses, _, s.Err = admin.New(c).AddressRules(ctx)
 	s.Read = s.Err == nil

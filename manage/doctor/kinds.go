@@ -122,7 +122,6 @@ var (
 	successorUnsigned   = kind(Warning, "successor_unsigned", "the organisation has not signed the key of a rekey")
 	formerOrgKey        = kind(Warning, "org_key_replaced", "services believe a replaced key of the organisation")
 	statementsEnding    = kind(Warning, "signed_names_end_soon", "signed names or titles expire soon")
-	auditLogOff         = kind(Warning, "audit_log_off", "the cluster keeps no audit log")
 	backupUnverified    = kind(Warning, "backup_unverified", "no recent backup has been verified")
 	jobIsOperator       = kind(Warning, "verify_job_is_operator", "the verify job has the rights of an operator")
 	operatorUnattended  = kind(Note, "operator_unattended", "a program has the rights of an operator")

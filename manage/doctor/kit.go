@@ -19,8 +19,6 @@ import (
 const (
 	kitDigestVersion = 1
 	kitPartBytes     = 5
-	// kitLevel is the feature level from which on a cluster keeps the digest.
-	kitLevel = 4
 )
 
 var kitAuthorities = []pki.Kind{pki.Client, pki.Peer, pki.Operator}
@@ -99,7 +97,7 @@ func KitOutdated(digest [32]byte, s *admin.Status, rules *org.Membership) string
 func (d *diagnosis) checkRecoveryKit() {
 	const there = "on the host with the CA keys: sealmq backup kit --out FILE"
 	switch b := d.Status.Backups; {
-	case b == nil || b.Signer == "" || len(d.Status.Groups) == 0 || d.Status.Groups[0].Level < kitLevel:
+	case b == nil || b.Signer == "":
 	case b.Kit.Made.IsZero():
 		d.add(noKit, "", "no kit is registered with the cluster").advise(there)
 	case b.Kit.Digest[0] != kitDigestVersion:

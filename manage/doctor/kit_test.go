@@ -33,7 +33,6 @@ func TestKitIsMissingOrOutdated(t *testing.T) {
 		{"", "", func() { s.Backups.Destination = "" }}, // only operators are told
 		{"", "", func() { s.Nodes[1].Info = nil }},
 		{"", "", func() { n2.Certificates = append(n2.Certificates, wire.CertificateInfo{Kind: "peer"}) }},
-		{"", "", func() { s.Backups.Kit, s.Groups[0].Level = admin.BackupKit{}, 3 }},
 		{"", "", func() { s.Backups = &admin.Backups{} }},
 		{"no_kit", "", func() { s.Backups.Kit = admin.BackupKit{} }},
 		{"not_checked", "", func() { s.Backups.Kit.Digest[0]++ }},
@@ -47,7 +46,7 @@ func TestKitIsMissingOrOutdated(t *testing.T) {
 		d := &diagnosis{Facts: healthy()}
 		rules, d.Security = org.Membership{}, &Security{Names: &Names{Rules: &rules}}
 		s, n2 = d.Status, d.Status.Nodes[1].Info
-		s.Groups[0].Level, s.Backups.Signer, s.Backups.Destination = kitLevel, "0a", "/a"
+		s.Backups.Signer, s.Backups.Destination = "0a", "/a"
 		s.Backups.Kit = admin.BackupKit{Made: d.Now, Digest: KitDigest("0a", "/a", lives, &org.Membership{})}
 		for _, n := range s.Nodes {
 			n.Info.Certificates = slices.Clone(trusted)

@@ -8,15 +8,8 @@ import (
 	"github.com/sealmq/sealmq/client/admin"
 )
 
-// levelLayout is the feature level from which nodes can be removed.
-const levelLayout = 4
-
-// askLayout reads the cluster's layout, and the removed nodes whose disks are not destroyed yet. It does nothing below
-// levelLayout.
+// askLayout reads the cluster's layout, and the removed nodes whose disks are not destroyed yet.
 func (f *Facts) askLayout(ctx context.Context, c *client.Client) {
-	if len(f.Status.Groups) == 0 || f.Status.Groups[0].Level < levelLayout {
-		return
-	}
 	l, err := admin.New(c).Layout(ctx)
 	f.noteFailure("removed nodes", err)
 	if err == nil {

@@ -77,7 +77,6 @@ type Mailbox struct {
 	Shown      client.Mailbox
 	Unreadable uint64 // messages whose keys are lost; known only to the owner
 	Keys       client.PublishedKeys
-	Level      int  // the cluster's feature level, or 0 if it is not known
 	Scheduled  bool // some of the delayed messages were sent with a delay
 	// HasNoRedrive means that the mailbox is an SQS FIFO queue, and is known to have no redrive policy.
 	HasNoRedrive bool
@@ -97,19 +96,6 @@ type Mailbox struct {
 
 // LeasedMost is the maximum number of messages in one mailbox that can be leased at the same time.
 const LeasedMost = 120_000
-
-// FormerLeasedMost replaces LeasedMost below levelManyLeases. Retaken messages can exceed it by retakenMost.
-const (
-	FormerLeasedMost = 10_000
-	retakenMost      = 1000
-	levelManyLeases  = 6
-)
-
-// isAtLeaseLimit reports whether the mailbox has as many leased messages as the cluster's feature level allows.
-func (m *Mailbox) isAtLeaseLimit() bool {
-	return m.Leased >= LeasedMost ||
-		m.Level < levelManyLeases && m.Leased >= FormerLeasedMost && m.Leased <= FormerLeasedMost+retakenMost
-}
 
 // explanation has the facts about one mailbox, and the findings that its explain methods have derived from them so far.
 type explanation struct {
@@ -226,7 +212,7 @@ func (e *explanation) explainReadyMessages() {
 			advise("check the log of the receiving service%s. If its jobs hang, a restart alone repeats them: %s",
 				locateReceivers(e.Connections), adviceOnHangs)
 	case e.Ready == 0, e.waitsInStrictOrder(), e.isAtMaxLeased(), e.UsesWholeRate():
-	case e.isAtLeaseLimit():
+	case e.Leased >= LeasedMost:
 		e.addCause("lease_limit", late, "the mailbox has reached its limit of leased messages", "%s", waits).
 			advise("make receivers acknowledge sooner, or reduce their prefetch")
 	case e.Receivers == 0:

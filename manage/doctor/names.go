@@ -299,15 +299,9 @@ func (n *Names) filterServiceNames(is func(Service) bool) (names []string) {
 }
 
 // checkSignedNames reports gaps that would let a node impersonate a service, such as names that are not enforced or a
-// replaced organisation key. It also reports names and titles that are missing, overlap or expire soon. n is nil below
-// feature level 4.
+// replaced organisation key. It also reports names and titles that are missing, overlap or expire soon.
 func (d *diagnosis) checkSignedNames(n *Names) {
 	const named = 5
-	if n == nil {
-		d.add(namesNotEnforced, "", "the cluster cannot store signed names before feature level 4").
-			advise("once you no longer need a rollback, run sealmq upgrade finish, and then: sealmq org init")
-		return
-	}
 	if lenient := n.Lenient(); len(lenient) > 0 {
 		next := "sealmq org enforce"
 		if n.Key == [32]byte{} {

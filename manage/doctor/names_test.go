@@ -80,6 +80,7 @@ func TestNameFindings(t *testing.T) {
 		s.addMailbox(&client.Mailbox{Name: "shop.orders", Owner: "shop"},
 			[]admin.Grant{{Subject: "shop", Actions: []string{"manage"}, Resource: "shop.*"}})
 		f.Security.Names = s.buildResult()
+		f.Status.Backups.Kit.Digest = KitDigest("0a", "", nil, f.Security.Names.Rules)
 		all := Diagnose(f)
 		if ids(all) != test.want || len(all) > 0 && !strings.Contains(all[0].Evidence+all[0].Next, test.says) {
 			t.Errorf("%d: found %+v, not %q with %q", i, all, test.want, test.says)

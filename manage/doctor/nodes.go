@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client/admin"
-	"github.com/sealmq/sealmq/internal/human"
 )
 
 // describeMissingLeaders names the groups that have no leader, or one that has not answered.
@@ -121,9 +120,6 @@ func (d *diagnosis) checkSettings() {
 	}
 }
 
-// levelWithNodeInfo is the lowest feature level of the versions that describe their nodes.
-const levelWithNodeInfo = 3
-
 // checkVersions reports nodes with different versions, an unfinished upgrade, and nodes that have answered without
 // their details.
 func (d *diagnosis) checkVersions() {
@@ -133,14 +129,11 @@ func (d *diagnosis) checkVersions() {
 		if n.Err != nil {
 			continue
 		}
-		version := fmt.Sprintf("%s (level %d)", human.Version(n.Version), n.Level)
+		version := fmt.Sprintf("%s (level %d)", n.Version, n.Level)
 		versions[version] = append(versions[version], n.Node)
 		if n.Info == nil {
-			next := "run sealmq doctor again when the node and its disk respond in time"
-			if n.Level < levelWithNodeInfo {
-				next = "check whether the node runs an older version: sealmq upgrade status"
-			}
-			d.add(notChecked, n.Node, "the node did not report its disk, settings and certificates").advise("%s", next)
+			d.add(notChecked, n.Node, "the node did not report its disk, settings and certificates").
+				advise("run sealmq doctor again when the node and its disk respond in time")
 		}
 	}
 	// No node knows the level of a group whose voters are all down.
@@ -200,10 +193,6 @@ func (d *diagnosis) checkClocks() {
 	const confirm = "correct any wrong clocks, then confirm the time, which deletes the messages that have expired " +
 		"by it: sealmq clock confirm"
 	switch s := d.Status; {
-	case s.TimeAhead > 0 && !s.Upgraded():
-		d.add(timeAhead, "", "the cluster's time is %s ahead", formatSpan(s.TimeAhead.Milliseconds())).
-			advise("once you no longer need a rollback: sealmq upgrade finish --yes; then %s", confirm)
-		return
 	case s.TimeAhead > 0:
 		d.add(timeAhead, "", "the cluster's time is %s ahead", formatSpan(s.TimeAhead.Milliseconds())).advise(confirm)
 		return // what this host is compared with may be that time

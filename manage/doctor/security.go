@@ -16,8 +16,6 @@ const (
 	oldAfter = 365 * 24 * time.Hour
 	// verifyWithin is the greatest age that the newest verified backup should have.
 	verifyWithin = 31 * 24 * time.Hour
-	// levelAudit is the feature level from which a cluster keeps an audit log.
-	levelAudit = 3
 )
 
 const rootKeyCheck = "root key"
@@ -62,7 +60,7 @@ var nodeRisks = []struct {
 
 // checkSecurity audits the nodes, the keys, the backups and the permissions. Whatever it cannot check is a warning.
 func (d *diagnosis) checkSecurity() {
-	const again = "run this as an operator while all nodes are up and upgraded: sealmq doctor --security"
+	const again = "run this as an operator while all nodes are up: sealmq doctor --security"
 	if s := d.Security; s.Read {
 		d.checkGrants(s)
 		d.checkAddressRules(s)
@@ -89,10 +87,6 @@ func (d *diagnosis) checkSecurity() {
 				f.Next += ". For a systemd credential, see docs/reference/root-keys.md#credentials"
 			}
 		}
-	}
-	if groups := d.Status.Groups; len(groups) > 0 && groups[0].Level < levelAudit {
-		d.add(auditLogOff, "", "the cluster is at feature level %d", groups[0].Level).
-			advise("once you no longer need a rollback: sealmq upgrade finish")
 	}
 	const verify = "run sealmq backup verify, and enable sealmq-verify.timer"
 	switch b := d.Status.Backups; {
@@ -165,7 +159,7 @@ func (d *diagnosis) checkGrants(s *Security) {
 					"%s", g.ID)
 		}
 		p := s.Principals.ByName[g.Subject]
-		if s.Principals.Complete && p != nil && len(p.Certificates) == 0 && !s.awaitsService(g.Subject) {
+		if p != nil && len(p.Certificates) == 0 && !s.awaitsService(g.Subject) {
 			d.add(grantUnused, g.ID.String(), "%s, but the cluster knows no certificate of that name", evidence).
 				advise("unless the service is new, remove the grant: sealmq grant rm %s", g.ID)
 		}

@@ -87,7 +87,6 @@ func TestSecurityFindings(t *testing.T) {
 		{"data_keys_old", func() { f.Keys[1].Rotated = f.Now.Add(-oldAfter - time.Hour) }},
 		{"backup_unverified", func() { f.Status.Backups.Verified.Time = time.Time{} }},
 		{"backup_unverified", func() { f.Status.Backups.Verified.Time = f.Now.Add(-verifyWithin - time.Hour) }},
-		{"audit_log_off upgrade_unfinished", func() { f.Status.Groups[0].Level = 2 }},
 		{"", grant("shop", "manage send", "shop.>")},
 		{"", grant(">", "send stat", ">")},
 		{"grant_wide", grant("shop", "admin", ">")},
@@ -103,7 +102,6 @@ func TestSecurityFindings(t *testing.T) {
 		{"no_address_rule", func() { f.Security.Addresses[0].Subject = "apps.>" }},
 		{"no_address_rule", func() { f.Security.Addresses[0].Ranges = []netip.Prefix{netip.MustParsePrefix("::/0")} }},
 
-		{"names_not_enforced", func() { f.Security.Names = nil }},
 		{"names_not_enforced", func() { f.Security.Names.Services[0].Enforces = false }},
 		{"org_key_replaced", func() { f.Security.Names.Replaced = true }},
 		{"org_key_replaced", func() { f.Security.Names.Key = [32]byte{2} }},

@@ -168,12 +168,6 @@ func NeedsAdmin(c *client.Client, err error) error {
 		"on '>'. You can %s", wire.ActionAdmin, advice.AsOperator)
 }
 
-// NeedsUpgrade adds a hint to the error of a node that does not support a request.
-func NeedsUpgrade(err error) error {
-	return HintOn(client.Code(wire.CodeUnsupported.String()), err,
-		"a node runs an older version: see sealmq upgrade status")
-}
-
 // needsOperator reports whether a node has refused a request that no grant would allow.
 func needsOperator(err error) bool {
 	e, ok := errors.AsType[*client.Error](err)

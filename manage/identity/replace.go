@@ -15,8 +15,6 @@ import (
 )
 
 const (
-	// levelKeptKeyrings is the feature level from which the cluster keeps the keyrings of a replaced identity.
-	levelKeptKeyrings = 6
 	// maxStakesListed limits the mailboxes and the connections that a replacement names.
 	maxStakesListed = 10
 )
@@ -93,7 +91,7 @@ func (c *Creation) sayStakes(ctx context.Context, conn *client.Client) (found bo
 	}
 	if total > 0 {
 		c.Say("warning: stored messages that only the lost key opens: %d (%s)", total, listStakes(mailboxes))
-		c.sayWayBack(ctx, conn)
+		c.sayWayBack()
 	}
 	return len(connections) > 0 || total > 0, nil
 }
@@ -120,13 +118,7 @@ func (c *Creation) describeConnections(ctx context.Context, conn *client.Client)
 }
 
 // sayWayBack tells the operator how the stored messages could be opened if the lost key turns up.
-func (c *Creation) sayWayBack(ctx context.Context, conn *client.Client) {
-	isTooOld := func(g admin.GroupStatus) bool { return g.Level > 0 && g.Level < levelKeptKeyrings }
-	if status, err := admin.New(conn).Status(ctx); err == nil && slices.ContainsFunc(status.Groups, isTooOld) {
-		c.Say("warning: below feature level %d, their keys are overwritten, and only a backup brings them back",
-			levelKeptKeyrings)
-		return
-	}
+func (c *Creation) sayWayBack() {
 	c.Say("the cluster keeps their sealed keys, except with keys=local. If the lost file turns up, take over its " +
 		"keys as the new identity: sealmq mailbox reclaim --former-key FILE --yes")
 }

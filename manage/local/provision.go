@@ -33,8 +33,7 @@ type Options struct {
 	// JournalBytes limits the size of each node's journal. If it is 0, the limit is a tenth of the disk.
 	JournalBytes int64
 	// Shared configures the nodes for many services. Nodes allow four times the default number of connections, limit
-	// each principal to a quota of 25%, and require a key exchange with ML-KEM. Older versions reject this
-	// configuration.
+	// each principal to a quota of 25%, and require a key exchange with ML-KEM.
 	Shared bool
 	// ClassicalClients keeps Shared from requiring ML-KEM of clients.
 	ClassicalClients bool

@@ -11,7 +11,6 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/advice"
-	"github.com/sealmq/sealmq/internal/human"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/ops"
@@ -77,7 +76,7 @@ func (r *RollingRestart) rehearseRestarts(ctx context.Context, chosen []string) 
 		if err != nil {
 			return addNodeToError(node, err)
 		}
-		from, to := human.Version(start.Running), human.Version(start.Installed)
+		from, to := start.Running, start.Installed
 		r.doc.Items = append(r.doc.Items, api.RestartItem{Node: node, State: "untouched", From: from, To: to})
 	}
 	return nil
@@ -92,7 +91,7 @@ func (r *RollingRestart) Run(ctx context.Context, c *client.Client, named []stri
 		return nil, err
 	}
 	if err := r.rehearseRestarts(ctx, chosen); err != nil {
-		return nil, fail.Advise(err, "no node was restarted. %s", adviseOnRestartError(err))
+		return nil, fail.Advise(err, "no node was restarted. %s", restartAdvice)
 	}
 	for i := 0; i < len(chosen) && !r.DryRun; i++ {
 		item := &r.doc.Items[i]
@@ -104,9 +103,9 @@ func (r *RollingRestart) Run(ctx context.Context, c *client.Client, named []stri
 			i++
 		}
 		if i == 0 {
-			return nil, fail.Advise(err, "no node was restarted. %s", adviseOnRestartError(err))
+			return nil, fail.Advise(err, "no node was restarted. %s", restartAdvice)
 		}
-		hint := adviseOnRestartError(err)
+		hint := restartAdvice
 		if i < len(chosen) {
 			hint += "\nThen continue with: sealmq node restart-all " + strings.Join(chosen[i:], " ")
 		}
@@ -132,7 +131,7 @@ func (r *RollingRestart) restartNode(ctx context.Context, item *api.RestartItem)
 	if r.starts[node], err = r.awaitFullCopy(ctx, node, r.Wait, before.ID); err != nil {
 		return err
 	}
-	item.To = human.Version(r.starts[node].Running)
+	item.To = r.starts[node].Running
 	for until := time.Now().Add(r.Pause); ; time.Sleep(checkEvery) {
 		if err := r.checkAllNodes(ctx); err != nil {
 			return err
@@ -196,10 +195,6 @@ func addNodeToError(node string, err error) error {
 	return &fail.Error{Exit: p.Exit, Code: p.Code, Message: fmt.Sprintf("node %s: %s", node, message), Err: err}
 }
 
-// adviseOnRestartError returns what an operator should do after a rolling restart has stopped with err.
-func adviseOnRestartError(err error) string {
-	if fail.Explain(err).Code == string(client.CodeUnsupported) {
-		return "That node runs an older version: restart the nodes manually this time, one at a time"
-	}
-	return "Check the nodes with: sealmq status. On the node's host, read its log and run: sealmq config check FILE"
-}
+// restartAdvice says what an operator should do after a rolling restart has stopped.
+const restartAdvice = "Check the nodes with: sealmq status. On the node's host, read its log and run: " +
+	"sealmq config check FILE"

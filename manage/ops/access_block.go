@@ -109,11 +109,7 @@ func (b *Blocking) sayDoubts() {
 	nothing := fmt.Sprintf("%s has no grant, mailbox, connection or certificate here%s", b.name, meant)
 	switch {
 	case b.known == nil:
-		a.Say("the nodes did not report whether %s exists or how many connections it had; they may run an older "+
-			"version%s", b.name, meant)
-	case b.IsUnknown() && !b.known.Complete:
-		a.Say("%s\nuntil you run \"sealmq upgrade finish\", nodes track only the certificates of open connections",
-			nothing)
+		a.Say("the nodes did not report whether %s exists or how many connections it had%s", b.name, meant)
 	case b.IsUnknown():
 		a.Alert("warning: " + nothing + "\nif the name is mistyped, the service that you meant still has access")
 	case !b.certified:

@@ -40,7 +40,7 @@ func ShowMailbox(ctx context.Context, c *client.Client, name string) (d api.Mail
 	}
 	labels, err := c.Labels(ctx, box.Name)
 	d.Labels = labels
-	if err != nil && !errors.Is(err, client.CodeUnsupported) {
+	if err != nil {
 		d.LabelsError = fail.CodeOf(err)
 	}
 	return d, nil
@@ -123,11 +123,6 @@ func ExplainMailbox(ctx context.Context, c *client.Client, name string) (d api.E
 	if m.QuotaReached() > 0 {
 		m.FindSpaceUses(c.Mailboxes(ctx, client.MailboxFilter{}))
 	}
-	if m.Leased >= doctor.FormerLeasedMost && fail.HasRole(c.Principal()) {
-		if s, err := doctor.Status(ctx, c); err == nil && len(s.Groups) > 0 {
-			m.Level = s.Groups[0].Level
-		}
-	}
 	m.RefusedSender = findRefusedSender(ctx, c, &m)
 	if m.Delayed > 0 {
 		first, _, err := Page(c.ScheduledMessages(ctx, client.ScheduledFilter{Mailbox: name}), 1)
@@ -166,7 +161,7 @@ func rehearseSend(ctx context.Context, c *client.Client, box client.Condition) (
 }
 
 // explainToSender explains a mailbox to a client without the stat permission. It returns denied if the client may not
-// send either, or if the nodes are too old to answer a sender.
+// send either.
 func explainToSender(ctx context.Context, c *client.Client, name string, denied error) (api.Explanation, error) {
 	check, own := rehearseSend(ctx, c, client.Condition{Name: name})
 	if errors.Is(check.Err, client.CodePermissionDenied) {

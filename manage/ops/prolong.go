@@ -2,7 +2,6 @@ package ops
 
 import (
 	"context"
-	"errors"
 	"slices"
 
 	"github.com/sealmq/sealmq/client"
@@ -35,8 +34,6 @@ func WarnOfBacklog(ctx context.Context, e Env, c *client.Client, name string, se
 	}
 	r, err := c.ProlongMessages(ctx, name, client.ProlongOptions{CountOnly: true, Timeout: e.Timeout})
 	switch {
-	case errors.Is(err, client.CodeUnsupported):
-		e.Say("the TTL of %s applies only to new messages", name)
 	case err != nil:
 		e.Say("waiting messages of %s keep their expiry, and could not be counted: %s", name, fail.CodeOf(err))
 	case r.ExpireEarlier > 0:

@@ -2,7 +2,6 @@ package organisation
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/sealmq/sealmq/client"
@@ -58,14 +57,12 @@ func (o *Operator) holdLacking(ctx context.Context, found *ca.Organisation, conf
 	return found.HoldForConfirmation(lacking)
 }
 
-// findLacking asks the cluster as a renewal does. Without the CAs, or with older nodes, it asks as an operator, whom
-// the cluster does not tell which names are withdrawn.
+// findLacking asks the cluster as a renewal does. Without the CAs, it asks as an operator, whom the cluster does not
+// tell which names are withdrawn.
 func (o *Operator) findLacking(ctx context.Context, found *ca.Organisation) (lacking []*org.Statement, err error) {
 	if ca.HasAuthorities(o.Dir) {
 		o.Renewal.CA = o.Dir
-		if lacking, err = o.Renewal.FindLacking(ctx, found); !errors.Is(err, renewal.ErrCannotList) {
-			return lacking, err
-		}
+		return o.Renewal.FindLacking(ctx, found)
 	}
 	err = o.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 		reported, err := admin.New(c).Statements(ctx)

@@ -117,8 +117,7 @@ func (o *Operator) Withdraw(ctx context.Context, found *ca.Organisation, subject
 func (o *Operator) recordNames(ctx context.Context, c *client.Client, withdrawn []*org.Statement) error {
 	names := slices.DeleteFunc(slices.Clone(withdrawn), func(s *org.Statement) bool { return s.Kind != org.Name })
 	err := admin.New(c).WithdrawTitles(ctx, ca.Encode(names...))
-	if errors.Is(err, client.CodeBadRequest) || errors.Is(err, client.CodeUnsupported) ||
-		errors.Is(err, client.CodePermissionDenied) {
+	if errors.Is(err, client.CodePermissionDenied) {
 		o.Say("the cluster has not recorded that the name is withdrawn, so create a new recovery kit")
 		return nil
 	}

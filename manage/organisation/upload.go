@@ -107,10 +107,10 @@ func (o *Operator) uploadPast(ctx context.Context, found *ca.Organisation, valid
 	}
 	return o.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 		err := admin.New(c).PutStatements(ctx, past)
-		if !errors.Is(err, client.CodeBadRequest) && !errors.Is(err, client.CodePermissionDenied) {
+		if !errors.Is(err, client.CodePermissionDenied) {
 			return err
 		}
-		o.Say("the history was not uploaded, which takes upgraded nodes and the admin permission. If the " +
+		o.Say("the history was not uploaded, which takes the admin permission. If the " +
 			"organisation's key was replaced, the messages of former senders need it")
 		return nil
 	})

@@ -13,7 +13,7 @@ import (
 // jump, ConfirmJump only reads the status. A cluster whose status cannot be read counts as having no jump.
 func ConfirmJump(ctx context.Context, operator *client.Client) (confirmed bool, err error) {
 	s, err := admin.New(operator).Status(ctx)
-	jumped := err == nil && (s.TimeHeld > 0 || s.TimeAhead > 0 && s.Upgraded())
+	jumped := err == nil && (s.TimeHeld > 0 || s.TimeAhead > 0)
 	if !jumped {
 		return false, nil
 	}

@@ -62,8 +62,6 @@ func (h *clusterLink) refreshNodes(ctx context.Context) {
 		refused, err := h.callNode(ctx, node, &wire.SlotMap{}, &reply)
 		if err != nil {
 			h.close()
-		} else if refused != nil && refused.Code == wire.CodeUnsupported {
-			return
 		} else if refused == nil && len(reply.Nodes) > 0 {
 			h.setNodes(&reply)
 		}
@@ -95,11 +93,15 @@ const handOverTimeout = 5 * time.Second
 // errAway means that no node took a certificate in time.
 var errUnreachable = errors.New("the cluster is unreachable")
 
+// errOldCluster refuses a cluster that knows only some of its clients' certificates, or not which of them hold their
+// renewals. Such a cluster might also hand an operator's renewal to whoever has an expired certificate.
+var errOldCluster = &ca.Error{
+	Kind: ca.Denied, Code: wire.CodeUnsupported,
+	Message: "the cluster's upgrade is not finished: upgrade all nodes, or renew with the version that they run",
+}
+
 // errBlocked means that the holder of a certificate was blocked since it was issued.
 var errBlocked = errors.New("blocked")
-
-// errNotServed means that the node is of a version, or at a feature level, that does not know a request.
-var errNotServed = errors.New("the cluster does not support this request")
 
 // uploadCertificate gives the cluster a renewal. replaced is when the certificate that it replaces was issued.
 func (h *clusterLink) uploadCertificate(ctx context.Context, c *ca.Certificate, replaced time.Time) error {
@@ -124,6 +126,9 @@ func (h *clusterLink) listPrincipals(ctx context.Context) (*wire.PrincipalListRe
 		if err := h.call(ctx, &m, &page); err != nil {
 			return nil, err
 		}
+		if !page.Complete || !page.TracksRenewals() {
+			return nil, errOldCluster
+		}
 		for _, item := range page.Items {
 			size += len(item.Certificate)
 			held := item.Held()
@@ -133,10 +138,6 @@ func (h *clusterLink) listPrincipals(ctx context.Context) (*wire.PrincipalListRe
 			}
 			all.Items = append(all.Items, item)
 		}
-		if page.TracksRenewals() {
-			all.SetTracksRenewals()
-		}
-		all.Complete = page.Complete
 		if page.Next == "" {
 			return all, nil
 		}
@@ -196,8 +197,6 @@ func (h *clusterLink) call(ctx context.Context, m, reply wire.Message) error {
 			case refused.Code == wire.CodeNotLeader, refused.Code == wire.CodeLeadershipLost,
 				refused.Code == wire.CodeUnavailable, refused.Code == wire.CodeOverloaded:
 				failed = errors.Join(failed, fmt.Errorf("%s: %s", node, refused.Code))
-			case refused.Code == wire.CodeUnsupported:
-				return &ca.Error{Kind: ca.Denied, Code: refused.Code, Message: refused.Detail, Err: errNotServed}
 			default:
 				return &ca.Error{Kind: ca.Denied, Code: refused.Code, Message: refused.Detail}
 			}
@@ -308,8 +307,6 @@ func (h *clusterLink) close() {
 type certificateSurvey struct {
 	connected []*pki.Certificate // of the connections to the node that was asked
 
-	complete bool                       // the cluster keeps the certificates that clients connect with
-	tracks   bool                       // it records who holds a renewal, and takes those of all roles
 	kept     map[string]keptCertificate // by public key
 	blocks   map[string]int64           // by principal: certificates that were issued before are refused
 	entitled []string                   // principals that have grants or mailboxes, and are not blocked

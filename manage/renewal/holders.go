@@ -15,10 +15,10 @@ import (
 const UploadAdvice = "the cluster needs the signed names and titles too, or sends will fail. Copy org.pem and " +
 	"signed/ to a machine that reaches it, and run there: sealmq org upload --ca DIR"
 
-// canUpload reports whether the cluster may be given the renewal of a certificate. Before its upgrade is finished, a
-// node might hand that of an operator to whoever has an expired one.
+// canUpload reports whether the cluster may be given the renewal of a certificate. That of an operator needs the
+// survey, which shows that no node would hand it to whoever has an expired one.
 func (r *Renewal) canUpload(c *ca.Certificate) bool {
-	return !slices.Contains(manuallyCopiedRoles, c.Name.Role) || r.surveyed != nil && r.surveyed.tracks
+	return !slices.Contains(manuallyCopiedRoles, c.Name.Role) || r.surveyed != nil
 }
 
 // setUnattended gives the renewals the mark that r.Unattended asks for.
@@ -60,8 +60,8 @@ func (r *Renewal) checkUndisputed(c *ca.Certificate, named bool) error {
 // checkHeld returns an error if a service or a job would start with a certificate from the old CAs. It only names
 // other holders, because a person can copy a certificate later without an outage.
 func (r *Renewal) checkHeld() error {
-	if r.surveyed == nil || !r.surveyed.tracks {
-		r.Say("warning: until its upgrade is finished, the cluster cannot tell which services still use the old CAs")
+	if r.surveyed == nil {
+		r.Say("warning: the cluster was not asked which services still use the old CAs")
 		return nil
 	}
 	var programs, others []string

@@ -110,13 +110,12 @@ func (r *Renewal) RetireAuthorities(ctx context.Context) (err error) {
 	return ca.RetireAuthorities(r.CA)
 }
 
-// checkHandedOver returns an error if a service has a renewal here, but cannot fetch it. It names the operators who
-// have not connected with theirs.
+// checkHandedOver returns an error if a service has a renewal here, but cannot fetch it.
 func (r *Renewal) checkHandedOver() error {
 	if r.surveyed == nil {
 		return nil
 	}
-	var services, operators []string
+	var services []string
 	for _, c := range r.register.All() {
 		if err := r.checkBlockKept(c); err != nil && time.Now().Before(c.Until) {
 			return err
@@ -129,20 +128,13 @@ func (r *Renewal) checkHandedOver() error {
 		if arrived, _ := (&ca.Certificate{Certificate: kept.Certificate}).Current(r.CA); arrived || !renewed {
 			continue
 		}
-		switch c.Name.Role {
-		case pki.Service:
+		if c.Name.Role == pki.Service {
 			services = append(services, c.Name.Principal())
-		case pki.Human, pki.Viewer, pki.Issuing:
-			operators = append(operators, c.Name.Principal())
 		}
 	}
 	if len(services) > 0 {
 		return &ca.Error{Kind: ca.Refused, Hint: "upload them with: sealmq renew",
 			Message: "the cluster does not have the renewed certificates of: " + strings.Join(services, ", ")}
-	}
-	if len(operators) > 0 && !r.surveyed.tracks {
-		r.Say("these operators have not connected with their new certificates yet; copy the certificates to them: %s",
-			strings.Join(operators, ", "))
 	}
 	return nil
 }
@@ -224,7 +216,7 @@ func (r *Renewal) renewStatements(ctx context.Context) error {
 	if r.Offline && len(valid) > 0 {
 		r.Say(UploadAdvice)
 	}
-	if err != nil || r.surveyed == nil || !r.surveyed.complete {
+	if err != nil || r.surveyed == nil {
 		return err
 	}
 	var withdrawn []admin.WithdrawnTitle
@@ -239,9 +231,6 @@ func (r *Renewal) renewStatements(ctx context.Context) error {
 	past, err := r.signer.PastStatements(valid)
 	if err == nil {
 		_, err = r.putStatements(ctx, past)
-	}
-	if e, is := errors.AsType[*ca.Error](err); is && e.Code == wire.CodeBadRequest {
-		err = nil // The node knows no past statements. The first renewal after its upgrade brings them.
 	}
 	return cmp.Or(err, ExplainWithdrawn(withdrawn), ExplainUnfit(unfit))
 }
@@ -491,26 +480,15 @@ func (r *Renewal) reachCluster() (*clusterLink, error) {
 	return newClusterLink(signer, c), nil
 }
 
-// surveyCluster asks the cluster for its certificates and blocks, and brings the register up to date. The result is nil
-// if the nodes are of a version that cannot tell.
+// surveyCluster asks the cluster for its certificates and blocks, and brings the register up to date.
 func (r *Renewal) surveyCluster(ctx context.Context) (*certificateSurvey, error) {
 	ctx, cancel := r.withRequestTimeout(ctx)
 	defer cancel()
 	list, err := r.cluster.listPrincipals(ctx)
-	if errors.Is(err, errNotServed) {
-		r.Say("the nodes run an older version, so this command cannot check for blocked operators or for client " +
-			"certificates that are missing from the CA directory")
-		return nil, nil
-	}
 	if err != nil {
 		return nil, err
 	}
-	if !list.Complete {
-		r.Say("until you run \"sealmq upgrade finish\", this command cannot check for client certificates that are " +
-			"missing from the CA directory")
-	}
-	s := &certificateSurvey{complete: list.Complete, kept: map[string]keptCertificate{}, blocks: map[string]int64{}}
-	s.tracks = list.TracksRenewals()
+	s := &certificateSurvey{kept: map[string]keptCertificate{}, blocks: map[string]int64{}}
 	s.owners = map[string]bool{}
 	for _, item := range list.Items {
 		person := strings.HasPrefix(item.Principal, string(pki.Person)+"/") // People sign in, and get no renewals.
@@ -537,9 +515,7 @@ func (r *Renewal) surveyCluster(ctx context.Context) (*certificateSurvey, error)
 			if known := r.register.ForKey(c); known != nil {
 				known.Blocked = known.Blocked || s.isBlocked(known)
 			}
-			if s.complete {
-				err = r.registerReported(c, item.Kept == wire.KeptRetired)
-			}
+			err = r.registerReported(c, item.Kept == wire.KeptRetired)
 		}
 		if err != nil && item.IssuedMillis >= item.BlockedMillis {
 			err = fmt.Errorf("ignored the cluster's certificate of %s: %w", item.Principal, err)
@@ -577,7 +553,7 @@ func (r *Renewal) registerReported(c *pki.Certificate, retired bool) error {
 
 // sendRetirements tells the cluster of the retired certificates that it would still warn of.
 func (r *Renewal) sendRetirements(ctx context.Context) {
-	if r.surveyed == nil || !r.surveyed.complete {
+	if r.surveyed == nil {
 		return
 	}
 	for _, c := range r.register.All() {
@@ -614,10 +590,6 @@ func (r *Renewal) reportMissingCertificates() (items []Item) {
 			"client.crt or credentials file here and run: sealmq renew FILE. If it is no longer used, end its "+
 			"access: sealmq block %[1]s. After a restore with --new-ca, it needs a new certificate: see "+
 			"docs/reference/restore.md", name)
-		if !r.surveyed.complete {
-			r.Say("%s", message)
-			continue
-		}
 		if r.surveyed.owners[name] && !r.AcceptMissing {
 			r.report.addOutcome(name, &ca.Error{Kind: ca.NotFound, Message: message})
 		} else { // A grant can be made before its service exists.

@@ -18,21 +18,8 @@ import (
 // A key that is replaced under a block is revoked, so that it does not return with an unblock. The commands that
 // replace a key do that at once. Every renewal and every unblock makes up for those that could not reach the cluster.
 
-// ErrCannotRevoke means that the cluster is below the feature level for revocations.
-var ErrCannotRevoke = errors.New("the cluster cannot revoke keys before sealmq upgrade finish, so the replaced keys " +
-	"are refused only while their block lasts")
-
 // ErrOffline is why a command that only writes files revokes nothing.
 var ErrOffline = errors.New("the cluster was not contacted")
-
-// Revoke revokes keys through an operator's connection.
-func Revoke(ctx context.Context, c *client.Client, keys wire.KeyRevoke) error {
-	err := admin.New(c).RevokeKeys(ctx, keys)
-	if errors.Is(err, client.CodeUnsupported) {
-		return ErrCannotRevoke
-	}
-	return err
-}
 
 // RevokeReplaced revokes the keys of a principal that a CA directory has replaced under its present block, and returns
 // them. It does nothing for a client that may not list the blocks.
@@ -53,7 +40,7 @@ func RevokeReplaced(ctx context.Context, c *client.Client, caDir, principal stri
 	if err != nil || isEmpty(keys) {
 		return keys, err
 	}
-	return keys, Revoke(ctx, c, keys)
+	return keys, admin.New(c).RevokeKeys(ctx, keys)
 }
 
 // maxKeysNoted limits the keys that one block notes, so that a thief cannot overfill a revocation with its own.
@@ -146,10 +133,10 @@ func (r *Renewal) revokeAllReplaced(ctx context.Context) {
 	}
 	for _, principal := range slices.Sorted(maps.Keys(r.surveyed.blocks)) {
 		_, err := r.revokeUnder(ctx, r.surveyed.blocks[principal], principal)
-		if err != nil && !errors.Is(err, ErrCannotRevoke) {
+		if err != nil {
 			r.report.addOutcome("the replaced keys of "+principal, err)
 		}
-		if errors.Is(err, errUnreachable) || errors.Is(err, ErrCannotRevoke) {
+		if errors.Is(err, errUnreachable) {
 			return
 		}
 	}
@@ -168,11 +155,7 @@ func (r *Renewal) revokeUnder(ctx context.Context, blockMillis int64, principal 
 	}
 	ctx, cancel := r.withRequestTimeout(ctx)
 	defer cancel()
-	err = r.cluster.call(ctx, &keys, new(wire.Done))
-	if errors.Is(err, errNotServed) {
-		return keys, ErrCannotRevoke
-	}
-	return keys, err
+	return keys, r.cluster.call(ctx, &keys, new(wire.Done))
 }
 
 // retireIfRevoked retires a certificate whose renewal the cluster has refused, unless a block explains the refusal. Its

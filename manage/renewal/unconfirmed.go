@@ -2,7 +2,6 @@ package renewal
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -11,9 +10,6 @@ import (
 	"github.com/sealmq/sealmq/internal/sys/shell"
 	"github.com/sealmq/sealmq/manage/ca"
 )
-
-// ErrCannotList means that the nodes do not list their statements on a connection for renewals.
-var ErrCannotList = errors.New("the nodes run an older version")
 
 // CheckConfirmed says so if statements wait for an operator in the directory dir, or if its register lacks some that
 // the cluster has. Once one of them is due for renewal, it returns an error instead. signer may be nil.
@@ -54,10 +50,7 @@ func (r *Renewal) checkRegister(ctx context.Context, named bool) {
 	if !named {
 		lacking, err = r.fetchLacking(ctx)
 	}
-	if errors.Is(err, ErrCannotList) {
-		r.Say("%v, so this command cannot check for names and titles that the register lacks. %s", err,
-			AdviseAdopting(r.CA))
-	} else if err != nil {
+	if err != nil {
 		r.report.addOutcome("the cluster's signed names and titles", err)
 	}
 	if err := CheckConfirmed(r.signer, r.CA, lacking, r.Say); err != nil && !named {
@@ -82,15 +75,12 @@ func (r *Renewal) FindLacking(ctx context.Context, signer *ca.Organisation) (_ [
 }
 
 // fetchLacking compares the register with the statements of the surveyed cluster. It finds nothing without the
-// organisation's key, offline, or at a feature level that has no statements.
+// organisation's key, or offline.
 func (r *Renewal) fetchLacking(ctx context.Context) ([]*org.Statement, error) {
-	if !r.signer.CanSign() || r.surveyed == nil || !r.surveyed.complete {
+	if !r.signer.CanSign() || r.surveyed == nil {
 		return nil, nil
 	}
 	reported, err := r.cluster.listStatements(ctx, r.Timeout)
-	if errors.Is(err, errNotServed) {
-		return nil, ErrCannotList
-	}
 	if err != nil {
 		return nil, err
 	}

@@ -80,7 +80,7 @@ var rules = []rule{
 		SOC2: "CC7.2", Evidence: "audit",
 		Yours: "Review the log, and keep its heads outside the cluster. It counts failed sign-ins, and the log of " +
 			"sealmq-web has their addresses and accounts.",
-	}, needs: "audit", findings: "audit_log_off", fault: (*Report).findAuditFault},
+	}, needs: "audit", fault: (*Report).findAuditFault},
 	{Control: Control{
 		Topic: "Who has read which messages", HIPAA: "164.312(b)", SOC2: "CC7.2", Evidence: "records",
 		Yours: "Set audit=access on the mailboxes that need it. The records name services, so your services must " +

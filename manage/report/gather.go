@@ -14,7 +14,6 @@ import (
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/advice"
 	"github.com/sealmq/sealmq/internal/audit"
-	"github.com/sealmq/sealmq/internal/human"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/doctor"
 	"github.com/sealmq/sealmq/manage/fail"
@@ -123,7 +122,7 @@ func newReportFromFacts(f *doctor.Facts) *Report {
 
 // nodeOf describes a node with its version, its keys and the first expiry of its certificates.
 func nodeOf(n admin.NodeStatus, keys []admin.NodeKeys) Node {
-	d := Node{Name: n.Node, State: n.State, Version: human.Version(n.Version), Zone: n.Zone}
+	d := Node{Name: n.Node, State: n.State, Version: n.Version, Zone: n.Zone}
 	if i := slices.IndexFunc(keys, func(k admin.NodeKeys) bool { return k.Node == n.Node }); i >= 0 {
 		d.RootKey, d.DataKeysMadeAt = keys[i].Root, Time(keys[i].Rotated)
 	}
@@ -189,9 +188,7 @@ func (r *Report) addIssued(issued map[string]time.Time) {
 // readPeople adds the accounts of the cluster to the report.
 func (r *Report) readPeople(ctx context.Context, c *client.Client) error {
 	for a, err := range admin.New(c).Accounts(ctx, admin.AccountFilter{}) {
-		if errors.Is(err, client.CodeUnsupported) { // The cluster cannot have accounts yet.
-			break
-		} else if err != nil {
+		if err != nil {
 			return err
 		}
 		r.People = append(r.People, Person{a.Name, string(a.Role), append([]string{}, a.Methods...), Time(a.SignedIn)})
@@ -202,9 +199,6 @@ func (r *Report) readPeople(ctx context.Context, c *client.Client) error {
 // readAccess verifies the access records of all mail groups.
 func (r *Report) readAccess(ctx context.Context, e ops.Env, c *client.Client, previous *Saved) error {
 	groups, err := ops.OpenAccess(ctx, e, c)
-	if errors.Is(err, client.CodeUnsupported) { // The cluster cannot have any yet.
-		return nil
-	}
 	var v ops.AuditVerifier
 	if err == nil {
 		err = v.VerifyCluster(ctx, groups)

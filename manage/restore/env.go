@@ -2,7 +2,6 @@ package restore
 
 import (
 	"context"
-	"errors"
 	"slices"
 
 	"github.com/sealmq/sealmq/client"
@@ -77,9 +76,7 @@ func (e Env) askStatus(ctx context.Context) (s *admin.Status, err error) {
 func (e Env) askMembership(ctx context.Context) (rules *org.Membership, err error) {
 	err = e.Ask(ctx, func(ctx context.Context, c *client.Client) error {
 		certificates, err := admin.New(c).Certificates(ctx)
-		if rules = doctor.NewestRules(certificates); errors.Is(err, client.CodeUnsupported) {
-			return nil
-		}
+		rules = doctor.NewestRules(certificates)
 		return err
 	})
 	return rules, err

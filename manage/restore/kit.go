@@ -209,10 +209,7 @@ func (e Env) registerKit(ctx context.Context, kit *backup.Kit) {
 			return err
 		})
 	}
-	var refused *client.Error
-	if errors.As(err, &refused) && refused.Code == client.CodeUnsupported {
-		e.Warn("warning: until you run sealmq upgrade finish, only a drill can detect that this kit is outdated")
-	} else if err != nil {
+	if err != nil {
 		e.Warn(fmt.Sprintf("warning: could not register this kit with the cluster; a drill with the kit will "+
 			"register it: %v", err))
 	}

@@ -84,9 +84,6 @@ func (e Env) askNeededKeys(ctx context.Context) (needed neededKeys, err error) {
 	err = e.Ask(ctx, func(ctx context.Context, c *client.Client) error {
 		accounts, err := client.Collect(admin.New(c).Accounts(ctx, admin.AccountFilter{}))
 		needed.accounts = len(accounts) > 0
-		if errors.Is(err, client.CodeUnsupported) {
-			return nil
-		}
 		return err
 	})
 	return needed, err

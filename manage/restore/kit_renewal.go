@@ -48,8 +48,7 @@ func (r *KitRenewal) IsCurrent(ctx context.Context) (bool, error) {
 	if b.Signer == "" || b.Kit.Made.IsZero() || doctor.KitOutdated(b.Kit.Digest, now, rules) != "" {
 		return false, nil
 	}
-	// Below the newest feature level, a drill may be recorded only as a verification.
-	if b.Drill.Failed || b.Drill.Time.Before(b.Restored) && (now.Upgraded() || b.Verified.Time.IsZero()) {
+	if b.Drill.Failed || b.Drill.Time.Before(b.Restored) {
 		return false, nil
 	}
 	if r.File == "" {

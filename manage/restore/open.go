@@ -79,15 +79,12 @@ func listRights(ctx context.Context, c *client.Client) (api.Rights, error) {
 	}
 	rules, _, err := admin.New(c).AddressRules(ctx)
 	d.Addresses = api.AddressesOf(rules)
-	if err != nil && !errors.Is(err, client.CodeUnsupported) {
+	if err != nil {
 		return d, err
 	}
 	accounts, err := client.Collect(admin.New(c).Accounts(ctx, admin.AccountFilter{}))
 	for _, a := range accounts {
 		d.Accounts = append(d.Accounts, api.AccountOf("", a, time.Now()))
-	}
-	if errors.Is(err, client.CodeUnsupported) { // The nodes are older, or the upgrade is not finished.
-		err = nil
 	}
 	return d, err
 }

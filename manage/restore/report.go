@@ -108,7 +108,7 @@ func (s *Source) reportVerified(ctx context.Context, l *backup.List) error {
 	const untold = "could not record the verification in the cluster"
 	if fail.Explain(err).Exit == fail.ExitDenied {
 		s.Say("%s: %v", untold, err)
-		s.Say("that takes an operator or a verifier. Nodes of version 0.4.0 treat a verifier as a viewer")
+		s.Say("that takes an operator or a verifier")
 		return nil
 	}
 	if !s.Asked || errors.Is(err, errOtherSigner) {

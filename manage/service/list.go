@@ -54,10 +54,8 @@ func (o Operator) surveyServices(ctx context.Context) (*survey, error) {
 	if s.grants, err = client.Collect(admin.New(o.Client).Grants(ctx, admin.GrantFilter{})); err != nil {
 		return nil, err
 	}
-	if known.Complete {
-		if err := s.readCertificatesAndStatements(ctx, admin.New(o.Client)); err != nil {
-			return nil, err
-		}
+	if err := s.readCertificatesAndStatements(ctx, admin.New(o.Client)); err != nil {
+		return nil, err
 	}
 	for _, c := range ca.OpenRegister(o.CA).All() {
 		if !c.Retired && clusterID(c.Name.Cluster) == o.Context.Cluster {

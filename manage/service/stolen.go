@@ -3,7 +3,6 @@ package service
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -234,12 +233,7 @@ func (t *stolenKeyReplacement) revokeKeys(ctx context.Context) error {
 			return err
 		}
 	}
-	err = renewal.Revoke(ctx, t.operator, keys)
-	if errors.Is(err, renewal.ErrCannotRevoke) {
-		t.say("warning: %v", err)
-		return nil
-	}
-	return err
+	return admin.New(t.operator).RevokeKeys(ctx, keys)
 }
 
 func appendMissingKeys(keys [][32]byte, more ...[32]byte) [][32]byte {

@@ -31,7 +31,6 @@ var funcs = template.FuncMap{
 	"relative": relative,
 	"merged":   merged,
 	"plural":   plural,
-	"version":  human.Version,
 	"join":     strings.Join,
 	"sentence": sentence,
 	"visible":  visible,

@@ -3,12 +3,10 @@ package console
 import (
 	"cmp"
 	"context"
-	"errors"
 	"slices"
 	"sync"
 	"time"
 
-	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/web/page"
@@ -74,15 +72,12 @@ func (v *visit) readActivity(mailbox, defaultPeriod string) activity {
 	a := activity{Period: cmp.Or(v.Get(periodField.Name), defaultPeriod)}
 	since, _ := time.ParseDuration(a.Period)
 	h, err := v.readHistory(admin.HistoryOptions{Mailbox: mailbox, Since: since, Points: chartColumns})
-	switch {
-	case errors.Is(err, client.CodeUnsupported):
-		a.Problem = "The nodes run an older version, which keeps no history."
-	case err != nil:
+	if err != nil {
 		a.Problem = "No node has sent its history."
-	default:
-		a.Charts = drawCharts(h.Points, mailbox != "")
-		a.Missing = api.MissingNodesOf(h.Missing)
+		return a
 	}
+	a.Charts = drawCharts(h.Points, mailbox != "")
+	a.Missing = api.MissingNodesOf(h.Missing)
 	return a
 }
 

@@ -70,7 +70,10 @@ func (c *testCluster) connectReceivers() {
 }
 
 func holdMessage(conn *tls.Conn, worker int, box wire.MailboxRef) error {
-	hello := &wire.Hello{MinVersion: wire.Version, MaxVersion: wire.Version, Client: "sealmq-go/v0.4.0 orders/1.4.2"}
+	hello := &wire.Hello{
+		MinVersion: wire.Version, MaxVersion: wire.Version, Capabilities: wire.ClientCapabilities,
+		Client: "sealmq-go/v0.7.0 orders/1.4.2",
+	}
 	hello.SetInstance(fmt.Sprintf("orders-7c9d5b6f4-%05d", worker))
 	subscribe := &wire.Subscribe{Mailbox: box, Attempt: box.ID, Receiver: box.ID, EpochHigh: math.MaxUint32,
 		LeaseMillis: 3_600_000, CreditMessages: 1, CreditBytes: 1 << 20}

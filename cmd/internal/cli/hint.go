@@ -12,13 +12,9 @@ import (
 	"github.com/sealmq/sealmq/manage/fail"
 )
 
-// olderNodesHints adapts the hints of nodes up to version 0.4.0, which assume a directory of identities.
-var olderNodesHints = strings.NewReplacer("--as admin", advice.OperatorFlag, "--as NAME", advice.ServiceFlag)
-
 // FitHint adapts a hint that selects another identity to this invocation's context. Only a directory that has such an
 // identity gets --as.
 func (a *App) FitHint(hint string) string {
-	hint = olderNodesHints.Replace(hint)
 	if !strings.Contains(hint, advice.OperatorFlag) && !strings.Contains(hint, advice.ServiceFlag) {
 		return hint
 	}

@@ -7,7 +7,6 @@ import (
 
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/client/admin"
-	"github.com/sealmq/sealmq/internal/human"
 	"github.com/sealmq/sealmq/manage/api"
 )
 
@@ -30,7 +29,7 @@ func UpgradeOf(s *admin.Status) Upgrade {
 	}
 	for _, n := range s.Nodes {
 		d.Newest = max(d.Newest, n.Level)
-		d.Nodes = append(d.Nodes, UpgradeNode{n.Node, n.State, human.Version(n.Version), n.Level})
+		d.Nodes = append(d.Nodes, UpgradeNode{n.Node, n.State, n.Version, n.Level})
 	}
 	older := func(n admin.NodeStatus) bool { return n.Level < d.Newest }
 	switch {

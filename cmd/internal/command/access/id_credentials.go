@@ -163,8 +163,7 @@ func (i *idCommand) prepareRekey(path string, present api.Identity) error {
 
 func (i *idCommand) switchKey(ctx context.Context, path string) error {
 	if !i.Yes {
-		return fail.Usage("hosts without the prepared file, and programs up to version 0.4.0, will stop receiving: " +
-			"add --yes to confirm")
+		return fail.Usage("hosts without the prepared file will stop receiving: add --yes to confirm")
 	}
 	d, err := i.changeKey(ctx, path, (*service.File).SwitchKey)
 	if err != nil {

@@ -49,8 +49,7 @@ and every mailbox has a title, and counts the stored messages.
 
 A service fetches its renewal when it starts, and otherwise within a day. If a service
 cannot save its certificate, copy the new one into its secret: until then, a node can
-withhold the renewal from it. A renewal cannot turn enforcement off again. Clients that
-predate signed names verify nothing: see docs/reference/older-releases.md.`
+withhold the renewal from it. A renewal cannot turn enforcement off again.`
 
 // NewOrgCommand returns the command "sealmq org".
 func NewOrgCommand(a *cli.App) *cobra.Command {

@@ -59,8 +59,7 @@ const trustSetHelp = `Sets whether an identity trusts services whose keys it has
   mode=pins    pin the key of each service on first contact (default)
   mode=known   refuse senders and mailbox owners whose keys are not pinned yet
 
-The mode applies to all programs that use the identity's directory. Older programs
-ignore the mode, so upgrade them first: see docs/reference/older-releases.md.`
+The mode applies to all programs that use the identity's directory.`
 
 // refusedComeAgain says what becomes of messages that were refused for the name of their sender.
 const refusedComeAgain = "refused messages are redelivered with a backoff that grows from a minute to 12 hours; " +

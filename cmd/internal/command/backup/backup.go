@@ -160,8 +160,6 @@ func Init(ctx context.Context, c *admin.Client, to string, recipients []string) 
 	b, err := c.InitBackups(ctx, to, recipients)
 	if err != nil && strings.Contains(err.Error(), "cannot use the destination") {
 		err = fail.Advise(err, "%s", doctor.DestinationAdvice(err.Error()))
-	} else if err == nil && len(b.Nodes) == 0 {
-		b.Notes = append(b.Notes, "Only one node was tested, because the control group's leader runs an older version.")
 	}
 	return b, err
 }

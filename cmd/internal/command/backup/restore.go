@@ -94,8 +94,7 @@ a kit is only a lower bound and cannot rule out a rollback of the destination. T
 therefore requires either --expect with a recent head, or --yes.
 
 With --groups, each mail group is divided into several, so that the cluster can grow to
-more nodes. This also finishes the upgrade to this version. Afterwards, restart all
-wildcard receivers of the versions that docs/reference/older-releases.md names.
+more nodes.
 
 Without --one-pass, nothing is written until the entire backup has been verified. To
 resume an interrupted restore, run the same command again.`

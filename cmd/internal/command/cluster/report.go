@@ -142,7 +142,7 @@ func createReport(ctx context.Context, a *cli.App, dir report.Directory, previou
 		return &fail.Error{
 			Exit: fail.ExitPartial, Code: "partial",
 			Message: "the report is written, but its hash may not be in the audit log: " + unrecorded.Error(),
-			Hint:    "create another report when the cluster has a quorum and its upgrade is finished",
+			Hint:    "create another report when the cluster has a quorum",
 		}
 	})
 }

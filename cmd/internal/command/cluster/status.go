@@ -126,7 +126,7 @@ func NewCapacityCommand(a *cli.App) *cobra.Command {
 				if len(d.Nodes) == 0 {
 					return &fail.Error{Exit: fail.ExitFailure, Code: "unsupported",
 						Message: "no node reports its disk usage",
-						Hint:    "the nodes run an older version: see sealmq upgrade status"}
+						Hint:    "run sealmq doctor to find the cause"}
 				}
 				return a.Out.Document(d)
 			})

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -67,12 +66,12 @@ func (f *historyFlags) parse(c *cobra.Command) error {
 
 // readHistory returns the health and the events of the cluster, with its traffic or that of a mailbox.
 func (f *historyFlags) readHistory(ctx context.Context, c *client.Client) (*api.History, error) {
-	h, err := askHistory(ctx, c, admin.HistoryOptions{Since: f.Since, Until: f.Until, Points: f.Points})
+	h, err := admin.New(c).History(ctx, admin.HistoryOptions{Since: f.Since, Until: f.Until, Points: f.Points})
 	if err != nil {
 		return nil, err
 	}
 	if f.Mailbox != "" {
-		own, err := askHistory(ctx, c, f.HistoryOptions)
+		own, err := admin.New(c).History(ctx, f.HistoryOptions)
 		if err != nil {
 			return nil, err
 		}
@@ -86,18 +85,9 @@ func (f *historyFlags) readHistory(ctx context.Context, c *client.Client) (*api.
 
 // showMailbox shows only the traffic of the mailbox, which needs no grant on the cluster.
 func (f *historyFlags) showMailbox(ctx context.Context, a *cli.App, c *client.Client) error {
-	h, err := askHistory(ctx, c, f.HistoryOptions)
+	h, err := admin.New(c).History(ctx, f.HistoryOptions)
 	if err != nil {
 		return err
 	}
 	return a.Out.Document(api.MailboxHistoryOf(f.Mailbox, h))
-}
-
-func askHistory(ctx context.Context, c *client.Client, o admin.HistoryOptions) (*admin.History, error) {
-	h, err := admin.New(c).History(ctx, o)
-	if errors.Is(err, client.CodeUnsupported) {
-		return nil, &fail.Error{Exit: fail.ExitFailure, Code: "unsupported", Message: "no node keeps a history",
-			Hint: "the nodes run an older version: see sealmq upgrade status"}
-	}
-	return h, err
 }

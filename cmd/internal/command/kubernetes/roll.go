@@ -15,7 +15,6 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/clidoc"
 	"github.com/sealmq/sealmq/cmd/internal/kubectl"
 	"github.com/sealmq/sealmq/internal/advice"
-	"github.com/sealmq/sealmq/internal/human"
 	"github.com/sealmq/sealmq/internal/release"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/doctor"
@@ -97,7 +96,7 @@ func checkNodes(ctx context.Context, c *client.Client) (versions map[string]stri
 		if _, err := admin.New(c).CheckNode(ctx, n.Node); err != nil {
 			return nil, fmt.Errorf("node %s: %w", n.Node, err)
 		}
-		versions[n.Node] = human.Version(n.Version)
+		versions[n.Node] = n.Version
 	}
 	return versions, nil
 }

@@ -304,7 +304,7 @@ func surveyMailboxes(ctx context.Context, a *cli.App, o client.SurveyOptions, or
 	return a.With(ctx, func(ctx context.Context, c *client.Client) error {
 		d, err := ops.SurveyMailboxes(ctx, c, o)
 		if err != nil {
-			return fail.NeedsUpgrade(err)
+			return err
 		}
 		switch err := a.Out.Document(d); {
 		case err != nil || a.Out.JSON:
@@ -334,7 +334,7 @@ func newExplain(a *cli.App) *cobra.Command {
 		RunE: a.Run(func(ctx context.Context, c *client.Client, args []string) error {
 			d, err := ops.ExplainMailbox(ctx, c, args[0])
 			if err != nil {
-				return fail.Needs(wire.ActionStat, args[0], c, fail.NeedsUpgrade(err))
+				return fail.Needs(wire.ActionStat, args[0], c, err)
 			}
 			return a.Out.Document(d)
 		}),

@@ -19,7 +19,7 @@ The messages keep their counts of attempts and failures, so a retry that fails a
 them closer to the dead-letter queue. A delay that the sender has chosen stays. For dead
 letters, see "sealmq dead requeue".
 
-You need the manage permission, and the cluster needs feature level 7.`
+You need the manage permission.`
 
 func newRetry(a *cli.App) *cobra.Command {
 	var all bool

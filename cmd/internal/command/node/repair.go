@@ -53,7 +53,7 @@ Erasures and losses of access are applied again from the backup destination's le
 The command warns if a backup is newer than this node in a group that it would recover.
 
 With --lost, only the groups that have no quorum without those nodes are recovered, and
-all surviving nodes keep their data. The cluster's upgrade must be finished.
+all surviving nodes keep their data.
 
 1. Stop one surviving node of such a group, and keep all other survivors running.
 2. Run "sealmq recover --lost NODES --yes" on it, and start it. The command recovers the
