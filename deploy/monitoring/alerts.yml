@@ -473,7 +473,6 @@ groups:
           summary: "Scheduled backups have stopped"
           command: sealmq backup status
 
-      # This includes a cluster that stays below feature level 6.
       - alert: SealMQBackupsInexact
         expr: max by (job) (sealmq_backup_exact) == 0 and max by (job) (sealmq_backup_number) > 0
         for: 1h
