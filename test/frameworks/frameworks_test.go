@@ -1,6 +1,6 @@
-// Package frameworks runs the code of docs/guides/python-frameworks.md with Flask, FastAPI and PostgreSQL, and the
-// Django command that the guide of 0.6.0 printed. The tests are in test_guide.py, and test_hangs.py lets a job hang in
-// the workers of all guides. This file gives them their database server. Run them with make test-frameworks.
+// Package frameworks runs the code of docs/guides/python-frameworks.md with Flask, FastAPI and PostgreSQL. The tests
+// are in test_guide.py, and test_hangs.py lets a job hang in the workers of all guides. This file gives them their
+// database server. Run them with make test-frameworks.
 package frameworks
 
 import (
@@ -20,7 +20,7 @@ func TestGuide(t *testing.T) {
 		testkit.CannotRun(t, "this test needs the Python that make test-frameworks installs")
 	}
 	server := pgtest.Start(t)
-	for _, framework := range []string{"Django", "Flask", "FastAPI"} {
+	for _, framework := range []string{"Flask", "FastAPI"} {
 		t.Run(framework, func(t *testing.T) {
 			t.Parallel()
 			runPytest(t, "test_guide.py", "FRAMEWORK="+framework, "POSTGRES_URL="+server.CreateDatabase(t))

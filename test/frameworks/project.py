@@ -20,12 +20,9 @@ HERE = Path(__file__).parent
 GUIDE = (HERE / "../../docs/guides/python-frameworks.md").read_text()
 SECTIONS = dict(re.findall(r"^## (.*?)\n(.*?)(?=^## |\Z)", GUIDE, re.M | re.S))
 
-GUNICORN = "python -m gunicorn --preload --workers 2 --bind fd://{} wsgi"
-# Each has the folder with the assumed files, the command that creates their tables, and that of the web server.
-FRAMEWORKS = {
-    "Django": ("django", "python manage.py migrate", GUNICORN),
-    "Flask": ("sqlalchemy", "python models.py", GUNICORN),
-    "FastAPI": ("sqlalchemy", "python models.py", "python -m uvicorn --no-access-log --fd {} app:app"),
+WEB_SERVERS = {
+    "Flask": "python -m gunicorn --preload --workers 2 --bind fd://{} wsgi",
+    "FastAPI": "python -m uvicorn --no-access-log --fd {} app:app",
 }
 
 
@@ -55,9 +52,12 @@ def create_database() -> str:
 
 
 class Project:
+    service = "store"
+    migrate = "python models.py"
+
     def __init__(self, framework, directory, database_url, home=None):
-        folder, self.migrate, self._server = FRAMEWORKS[framework]
-        self.framework = framework
+        self._server = WEB_SERVERS[framework]
+        self.worker = read_commands(SECTIONS[framework])[0]
         self.directory = directory
         self.path = f"{Path(sys.executable).parent}:{sys.base_prefix}/bin"
         self._started = []
@@ -68,14 +68,9 @@ class Project:
             "SEALMQ_DATABASE": database_url,
             "DATABASE_URL": re.sub(r"^\w+", "postgresql+psycopg", database_url),
         }
-        shutil.copytree(HERE / "projects" / folder, directory, dirs_exist_ok=True)
-        if framework == "Django":  # The guide no longer prints this project.
-            self._environment["DJANGO_SETTINGS_MODULE"] = "settings"
-            self.service, self.worker = "shop", "SEALMQ_CONTEXT=shop.creds python manage.py work"
-        else:
-            self.service, self.worker = "store", read_commands(SECTIONS[framework])[0]
-            for name, source in (read_files(framework) | read_files("Report errors to Sentry")).items():
-                (directory / name).write_text(source)
+        shutil.copytree(HERE / "projects/sqlalchemy", directory, dirs_exist_ok=True)
+        for name, source in (read_files(framework) | read_files("Report errors to Sentry")).items():
+            (directory / name).write_text(source)
 
     def find_handler(self):
         """Return the path of the file with the worker's handler."""

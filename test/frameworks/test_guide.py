@@ -1,7 +1,4 @@
-"""Runs the code of docs/guides/python-frameworks.md for $FRAMEWORK. frameworks_test.go provides the server.
-
-For Django, it runs the command that the guide of 0.6.0 printed.
-"""
+"""Runs the code of docs/guides/python-frameworks.md for $FRAMEWORK. frameworks_test.go provides the server."""
 
 import json
 import os
@@ -29,8 +26,6 @@ CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'the
 CREATE CONSTRAINT TRIGGER refuse AFTER UPDATE ON shop_order INITIALLY DEFERRED
     FOR EACH ROW WHEN (NEW.id = 1) EXECUTE FUNCTION refuse()
 """
-
-only_printed = pytest.mark.skipif(FRAMEWORK == "Django", reason="the guide does not print this project")
 
 
 @pytest.fixture
@@ -67,7 +62,7 @@ def mq(project, cluster):
 
 def follow_set_up(project):
     project.run(project.migrate)  # The guide assumes the tables of the models.
-    dev, *steps, relay = read_commands(SECTIONS["Set up"].replace("store", project.service))
+    dev, *steps, relay = read_commands(SECTIONS["Set up"])
     nodes = project.start_cluster("cluster", dev)
     for step in steps:
         project.run(step)
@@ -97,7 +92,6 @@ def place_orders(project, count):
     assert [project.post("/orders") for _ in range(count)] == [200] * count
 
 
-@only_printed
 @pytest.mark.parametrize("tutorial", [None, "project", "elsewhere"])
 def test_six_printed_commands_lead_to_the_first_job(tmp_path, database_url, database, tutorial):
     worker, order = read_commands(SECTIONS[FRAMEWORK])
@@ -116,7 +110,6 @@ def test_six_printed_commands_lead_to_the_first_job(tmp_path, database_url, data
         project.run("sealmq service add third --sends store.orders --out third.creds")
 
 
-@only_printed
 def test_the_code_is_clean_and_its_test_passes_twice_in_one_process(project):
     project.run(f"ruff check --no-cache --config {HERE}/ruff.toml")
     project.run(f"ruff format --no-cache --config {HERE}/ruff.toml --diff")
@@ -125,7 +118,6 @@ def test_the_code_is_clean_and_its_test_passes_twice_in_one_process(project):
     project.run("python -m pytest -q")
 
 
-@only_printed
 def test_each_report_to_sentry_names_the_user_of_its_own_job(project, mq):
     shutil.copy(HERE / "reports.py", project.directory)
     path = project.find_handler()
@@ -184,7 +176,6 @@ def test_200_jobs_leave_200_rows(project, database, mq):
     assert 0 < project.read_log("worker").count("ERROR:sealmq:") <= errors + disconnects
 
 
-@only_printed
 def test_a_send_follows_its_commit_and_fails_fast_in_an_outage(project, database, cluster, mq):
     mq.ensure_mailbox("store.mails")
     project.start_web_server()

@@ -56,10 +56,7 @@ def write_python(project: Project, box: str, call: str) -> str:
 def write_framework(project: Project, box: str, call: str) -> str:
     path = project.find_handler()
     source = edit(add_call(path.read_text(), call), {f'"{project.service}.orders"': f'"{box}"'})
-    if project.framework == "Django":
-        source = edit(source, {"around=": "own_process=True, around="})
     if call == "call_in_async_django":
-        shutil.copytree(HERE / "projects/django", project.directory, dirs_exist_ok=True)
         source = "import os, django\nos.environ['DJANGO_SETTINGS_MODULE'] = 'settings'\ndjango.setup()\n" + source
     path.write_text(source)
     project.run(f"{project.migrate} && sealmq outbox init")
@@ -116,7 +113,7 @@ CASES = {
     "socket": Case(write_python, "call_in_socket", in_log="in call_in_socket"),
     # The process ends without a verdict, so only the stacks name the cause.
     "regex": Case(write_python, "call_in_regex", bad_answer=b"hang\n", in_log="in call_in_regex", in_last_error=""),
-    "thread-pool": Case(write_framework, "call_in_thread_pool", "Django", in_log="in call_in_thread_pool"),
+    "thread-pool": Case(write_framework, "call_in_thread_pool", "Flask", in_log="in call_in_thread_pool"),
     "process-pool": Case(write_framework, "call_in_process_pool", "Flask", in_log="in call_in_process_pool"),
     "to-thread": Case(write_framework, "call_in_to_thread", "FastAPI", in_log="in call_in_to_thread"),
     "async-sqlalchemy": Case(write_framework, "call_in_sqlalchemy", "FastAPI", b"hang\n", "in call_in_sqlalchemy"),

@@ -1,8 +1,7 @@
-import logging
+"""The database for the job that hangs in a query of Django."""
+
 import os
 from urllib.parse import urlsplit
-
-logging.basicConfig()
 
 url = urlsplit(os.environ["DATABASE_URL"])
 DATABASES = {
@@ -17,7 +16,3 @@ DATABASES = {
         "CONN_HEALTH_CHECKS": True,
     }
 }
-ALLOWED_HOSTS = ["127.0.0.1"]
-INSTALLED_APPS = ["shop"]
-ROOT_URLCONF = "shop.urls"
-SECRET_KEY = "only for tests"

@@ -1,3 +1,0 @@
-from django.core.management import execute_from_command_line
-
-execute_from_command_line()
