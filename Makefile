@@ -235,7 +235,7 @@ test-pip: build python-tools ## pip install from the wheel and from Git, with th
 	  -p no:cacheprovider -o faulthandler_timeout=900 -o faulthandler_exit_on_timeout=true installtests $(if $(RUN),-k '$(RUN)')
 
 test-frameworks: export PATH := $(PATH):$(PIPELINE_ENV)/bin
-test-frameworks: build pipeline-tools $(JS_CLIENT) ## the code of the guide for Flask and FastAPI, the Django command of 0.6.0, and jobs that hang in every guide's worker; needs PostgreSQL and micromamba; RUN= for one, such as Flask or Hangs
+test-frameworks: build pipeline-tools $(JS_CLIENT) ## the code of the guide for Flask and FastAPI, and jobs that hang in every guide's worker; needs PostgreSQL and micromamba; RUN= for one, such as Flask or Hangs
 	@$(call conda,$(FRAMEWORKS_ENV),$(FRAMEWORKS_LISTS))
 	$(call venv,$(FRAMEWORKS_ENV),$(FRAMEWORKS_VENV))
 	$(TEST) -count=1 -v -run 'TestGuide/$(RUN)' ./$(FRAMEWORKS) -python '$(FRAMEWORKS_VENV)/bin/python'
@@ -308,7 +308,7 @@ chart: ## lint and render the Helm chart, and check the manifests made from it; 
 	@$(call conda,$(HELM_ENV),$(DEPLOY)/helm.txt)
 	cd $(DEPLOY) && PATH='$(HELM_ENV)/bin':"$$PATH" $(WORKSPACE) $(GO) test -count=1 -vet=off -run '^TestChart' $(if $(UPDATE),-update)
 
-test-deploy: $(if $(filter Systemd,$(RUN)),,chart) ## the package under systemd, the chart on Kubernetes' control plane, the image and the Compose file; needs root, qemu, mmdebstrap, buildah and debootstrap; RUN= for some, such as Systemd; RELEASED= a sealmq of 0.3.0
+test-deploy: $(if $(filter Systemd,$(RUN)),,chart) ## the package under systemd, the chart on Kubernetes' control plane, the image and the Compose file; needs root, qemu, mmdebstrap, buildah and debootstrap; RUN= for some, such as Systemd; RELEASED= a sealmq of the previous release
 ifeq ($(filter-out Systemd,$(RUN)),)
 	cd $(DEPLOY) && $(GO) test -count=1 -vet=off -timeout 3h -v -run '^TestSystemd$$' -cache '$(CACHE)'
 endif
@@ -464,8 +464,8 @@ prove: ## power cuts, kills, partitions, damaged files, upgrades and checked his
 	$(GO) test -count=1 -timeout 0 -v ./test/prove $(PROOF) $(LONG)
 
 prove-sample: ## CI's share of the proof: a few faults of each kind, the data of all releases, and an upgrade from the last
-	$(GOTEST) -count=1 -vet=off -parallel 4 -timeout $(TIMEOUT_MINUTES)m ./test/prove -cuts 5 -faults 3 -operations 50000 -last-release \
-	  -run 'PowerCuts|Kills|Histories|Partitions|Damaged|Backups|ReleasedData|KilledReleases|LatestRelease|EveryListing|RollingUpgrade|DevSurvivesSleep'
+	$(GOTEST) -count=1 -vet=off -parallel 4 -timeout $(TIMEOUT_MINUTES)m ./test/prove -cuts 5 -faults 3 -operations 50000 \
+	  -run 'PowerCuts|Kills|Histories|Partitions|Damaged|Backups|ReleasedData|KilledReleases|LatestRelease|EveryListing|RollingUpgrade|ClientsUpgrade|DevSurvivesSleep'
 
 sim: ## whole clusters through faults in simulated time, for two or three CPU minutes; SEED= repeats one; SEEDS=, FOR= or CUTS= for more; EXACT=1 for exact replay
 	@$(SIM) $(if $(PROFILE),-profile $(PROFILE)) $(if $(SEED),-test.run '^TestSchedule$$' -seed $(SEED) -trace -,\

@@ -15,7 +15,7 @@ import (
 	"github.com/sealmq/sealmq/internal/backup/destination/s3test"
 )
 
-var released = flag.String("released", "", "a sealmq of 0.3.0 for the pods that the chart adopts")
+var released = flag.String("released", "", "a sealmq of the previous release for the pods that the chart adopts")
 
 const (
 	nodePods = "-l app.kubernetes.io/name=sealmq"
@@ -281,7 +281,8 @@ func (o operator) testRestore() {
 	o.await(billing+"recv billing.new", "restored")
 }
 
-// testAdoption installs the manifests of 0.3.0 as its manual said, and moves to the chart.
+// testAdoption moves a cluster from the oldest manifests to the chart. Upgrades change only the image, so a cluster of
+// the previous release can still have those manifests, and their immutable fields.
 func (o operator) testAdoption() {
 	defer o.try("kubectl delete statefulset sealmq")
 	o.run(`kubectl create namespace old; kubectl label namespace old pod-security.kubernetes.io/enforce=restricted
@@ -310,7 +311,4 @@ func (o operator) testAdoption() {
 	}
 	o.await("sealmq --as app recv app", "kept")
 	o.run(upgrade + "--set nodes.cpu=1")
-	if *released != "" {
-		o.await("sealmq upgrade status -o json", `"state": ?"ready"`)
-	}
 }

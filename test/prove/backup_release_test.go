@@ -13,16 +13,9 @@ import (
 )
 
 // Owners publish key records after a backup, which is then restored. "recv --follow" of today goes on, says so once,
-// and publishes again. Commands of a release send and receive, but an owner of 0.1.0 publishes nothing until one of
-// today has received with its files. That is what docs/reference/compatibility.md tells their users.
+// and publishes again. Commands of the previous release send, receive and publish again too.
 func TestReleaseAfterARestore(t *testing.T) {
-	for _, commit := range releases(t) {
-		t.Run(commit, func(t *testing.T) { releaseAfterARestore(t, commit) })
-	}
-}
-
-func releaseAfterARestore(t *testing.T, commit string) {
-	released := build(t, sourceOf(t, commit))
+	released := buildPrevious(t)
 	dir, present := filepath.Join(t.TempDir(), "cluster"), buildWithClock(t, "../..")
 	setClock(t, time.Now().Add(-8*24*time.Hour))
 	initialize(t, present, dir, 1)
@@ -64,17 +57,17 @@ func releaseAfterARestore(t *testing.T, commit string) {
 		}
 	}
 	service := c.connect("prove")
-	renewed := func(when, box string, want bool) {
+	renewed := func(when, box string) {
 		t.Helper()
 		until, _, err := service.KeysUntil(ctx, box)
-		if must(t, err); time.Until(until) > 29*24*time.Hour != want {
+		if must(t, err); time.Until(until) <= 29*24*time.Hour {
 			t.Errorf("%s, the keys of %s end on %v", when, box, until)
 		}
 	}
 	pass()
 	receive("saved")
-	renewed("after the backup", "prove.newer", true)
-	renewed("after the backup", "prove.older", true)
+	renewed("after the backup", "prove.newer")
+	renewed("after the backup", "prove.older")
 
 	c.lose()
 	line, out := v.restoring(c, c.members("n"))
@@ -89,11 +82,9 @@ func releaseAfterARestore(t *testing.T, commit string) {
 	if err := follow.Wait(); err != nil || strings.Count(said.String(), "restored from a backup") != 1 {
 		t.Errorf("recv --follow: %v\n%s", err, &said)
 	}
-	renewed("after the restore", "prove.newer", true)
+	renewed("after the restore", "prove.newer")
 	receive("saved")
-	renewed("with the release alone", "prove.older", commit != firstRelease)
-	c.command("--as prove recv prove.older --ack=false --lease 1s")
-	renewed("after a command of today", "prove.older", true)
+	renewed("after the restore", "prove.older")
 	older.command("--as prove send prove.older new")
 	receive("new")
 }

@@ -128,7 +128,8 @@ func withClockAt(t *testing.T, binary string, day time.Time) (script string) {
 	// A child that is forked meanwhile would inherit the open file, and the system runs no file that is being written.
 	syscall.ForkLock.RLock()
 	defer syscall.ForkLock.RUnlock()
-	must(t, os.WriteFile(script, fmt.Appendf(nil, "#!/bin/sh\n%s='%s' exec '%s' \"$@\"\n", clockFile, clock, binary), 0o700))
+	text := fmt.Appendf(nil, "#!/bin/sh\n%s='%s' exec '%s' \"$@\"\n", clockFile, clock, binary)
+	must(t, os.WriteFile(script, text, 0o700))
 	return script
 }
 

@@ -44,7 +44,7 @@ func TestNewReleaseKilled(t *testing.T) {
 	}
 	c.start()
 	l := &killedLoad{cluster: c, level: 2}
-	if *release != firstRelease { // which cannot tell its level
+	if *release != allReleases[0] { // 0.1.0 cannot tell its level
 		l.level = c.level()
 	}
 	l.prepare()

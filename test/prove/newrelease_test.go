@@ -86,7 +86,7 @@ func TestNewRelease(t *testing.T) {
 	setClock(t, begin.Add(-aMonthBefore))
 	c := startSmallCluster(t)
 	c.commands("id new billing", "id new shop", "grant add billing manage billing.>", "grant add shop send billing.*",
-		"--as billing mailbox create billing.long --set life=400d --set dedup-window=7d --set max-messages=50",
+		"--as billing mailbox create billing.long --set ttl=400d --set dedup-window=7d --set max-messages=50",
 		"--as shop send billing.long old", "--as shop send billing.long due --delay 35d",
 		"--as shop send billing.long next-year --delay 390d")
 	must(t, c.Stop(t.Context()))

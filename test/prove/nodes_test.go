@@ -27,7 +27,7 @@ import (
 )
 
 var reshaping = flag.Int("reshaping", 1,
-	"kills during each change of the nodes; above 1, there are more groups, and a case for the first release")
+	"kills during each change of the nodes; above 1, there are more groups")
 
 // A cluster goes through 1, 3, 5, 3 and 6 nodes under load, with the commands of docs/operating/nodes.md. After each
 // change, every node holds exactly its groups, with all bodies. No mailbox does anything that it may not do, and a
@@ -41,26 +41,17 @@ func TestNodesChange(t *testing.T) {
 		t.Parallel()
 		newFleet(t, present, 1, groups, *reshaping).reshape()
 	})
-	for _, commit := range releases(t) {
-		if commit == firstRelease && *reshaping <= 1 {
-			continue
+	t.Run("upgraded", func(t *testing.T) {
+		t.Parallel()
+		f := newFleet(t, buildPrevious(t), 3, groups, 0)
+		f.Binary = present
+		for _, n := range f.Nodes {
+			f.shutDown([]string{n.Name})
+			f.start()
 		}
-		t.Run(commit, func(t *testing.T) {
-			t.Parallel()
-			kills := 0
-			if commit == firstRelease {
-				kills = *reshaping
-			}
-			f := newFleet(t, build(t, sourceOf(t, commit)), 3, groups, kills)
-			f.Binary = present
-			for _, n := range f.Nodes {
-				f.shutDown([]string{n.Name})
-				f.start()
-			}
-			f.command("upgrade finish --yes")
-			f.reshape()
-		})
-	}
+		f.command("upgrade finish --yes")
+		f.reshape()
+	})
 }
 
 // fleet is a cluster whose nodes change.

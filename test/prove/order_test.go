@@ -3,19 +3,10 @@
 package prove
 
 import (
-	"errors"
 	"fmt"
 
 	"github.com/sealmq/sealmq/client"
 )
-
-// checkOrderKeysAreRefused checks that a cluster whose upgrade is not finished says so to a sender of ordering keys.
-func (c *cluster) checkOrderKeysAreRefused(mailbox string) {
-	_, err := c.connect("prove").Send(c.t.Context(), mailbox, nil, client.OrderKey("a"))
-	if !errors.Is(err, client.CodeUnsupported) {
-		c.t.Errorf("an ordering key before the upgrade is finished: %v", err)
-	}
-}
 
 // checkReleasedReceiverKeepsOrder checks that a released program opens messages with ordering keys, and gets one
 // message of each key at a time although it asks for more.

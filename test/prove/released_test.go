@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
+	"io"
 	"maps"
 	"net"
 	"os"
@@ -335,6 +336,26 @@ func (c *cluster) prepareCommand(ctx context.Context, line string) *exec.Cmd {
 		command.Env = append(command.Env, "SEALMQ_PASSPHRASE_FILE="+file)
 	}
 	return command
+}
+
+// background starts a command that runs until the end of the test.
+func (c *cluster) background(args ...string) (stdin io.Writer, stdout io.Reader) {
+	c.t.Helper()
+	command := exec.CommandContext(c.t.Context(), c.Binary, args...)
+	command.Env = append(os.Environ(), "SEALMQ_CONTEXT="+c.context)
+	var said strings.Builder
+	command.Stderr = &said
+	stdin, err := command.StdinPipe()
+	must(c.t, err)
+	stdout, err = command.StdoutPipe()
+	must(c.t, err)
+	must(c.t, command.Start())
+	c.t.Cleanup(func() {
+		if command.Wait(); c.t.Failed() {
+			c.t.Logf("sealmq %s:\n%s", args, said.String()[max(said.Len()-2000, 0):])
+		}
+	})
+	return stdin, stdout
 }
 
 // addresses matches the addresses in configurations and contexts.

@@ -35,7 +35,7 @@ func newWard(t *testing.T, releasedNodes ...string) *ward {
 	if _, err := exec.LookPath("strace"); err != nil || os.Geteuid() != 0 {
 		leaveOut(t, "it needs strace and root")
 	}
-	released, present := build(t, sourceOf(t, allReleases[len(allReleases)-1])), build(t, "../..")
+	released, present := buildPrevious(t), build(t, "../..")
 	dir := filepath.Join(t.TempDir(), "cluster")
 	out, err := exec.Command(released, "init", "--out", dir, "--nodes", "3", "--groups", "1", "--port", "0").
 		CombinedOutput()

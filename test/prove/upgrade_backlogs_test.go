@@ -19,16 +19,10 @@ const (
 	backlogSize = 4 * backlogPart
 )
 
-// Deep backlogs that a release has stored are drained in parts: one after the upgrade of each node, and the last one at
-// the new level. Old and new replicas must have the same rows in between.
+// Deep backlogs that the previous release has stored are drained in parts: one after the upgrade of each node, and the
+// last one after "upgrade finish". Old and new replicas must have the same rows in between.
 func TestBacklogsCrossAnUpgrade(t *testing.T) {
-	for _, release := range []string{thirdRelease, sixthRelease} {
-		t.Run(release, func(t *testing.T) { drainAcrossUpgrade(t, release) })
-	}
-}
-
-func drainAcrossUpgrade(t *testing.T, release string) {
-	released, present := build(t, sourceOf(t, release)), build(t, "../..")
+	released, present := buildPrevious(t), build(t, "../..")
 	dir := filepath.Join(t.TempDir(), "cluster")
 	initialize(t, released, dir, 3)
 	c := openCluster(t, released, dir)

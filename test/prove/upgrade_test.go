@@ -22,148 +22,115 @@ import (
 	"github.com/sealmq/sealmq/test/harness"
 )
 
-// A cluster that a release has made is upgraded node by node, under load. The promises are the same as after power
-// cuts. The release's own commands work with every mixture of nodes, and nodes log no warnings but those of restarts.
-// Until an operator finishes the upgrade, a node can go back to the release; from then on the cluster has what is new.
-// The features of the release's levels are used while versions are mixed, and replicas then compare their rows.
+// A cluster that the previous release has made is upgraded node by node, under load. The promises are the same as after
+// power cuts. The release's own commands work with every mixture of nodes, and nodes log no warnings but those of
+// restarts. Until an operator finishes the upgrade, a node can go back to the release. The features of the release's
+// levels are used while versions are mixed, and replicas then compare their rows.
 func TestRollingUpgrade(t *testing.T) {
-	for _, commit := range releases(t) {
-		t.Run(commit, func(t *testing.T) {
-			released := build(t, sourceOf(t, commit))
-			present := build(t, "../..")
-			dir := filepath.Join(t.TempDir(), "cluster")
-			initialize(t, released, dir, 3)
-			c, program := openCluster(t, released, dir), openCluster(t, released, dir)
-			for _, n := range c.Nodes {
-				c.configure(n, patientJournal)
-			}
-			c.start()
-			program.commands("id new prove", "grant add prove manage prove.>", "--as prove mailbox create prove.old")
-			newer, level3 := openCluster(t, present, dir), commit != firstRelease
-			level := newer.level()
-			level4, level5, level6, level7 := level >= 4, level >= 5, level >= 6, level >= 7
-			c.checkFinalNack("prove.old", level3)
-			if level3 {
-				program.newVault()
-			}
-			identity := client.FromContext(c.context).As("prove")
-			if level5 {
-				program.command("id pack prove --out $TREE/prove.creds")
-				program.addService("shop", "--owns shop.> --secret shop-sealmq")
-				identity = client.FromContext(filepath.Join(dir, "prove.creds"))
-			}
-			tr := newTraffic(t, harness.Connect(t, identity), "prove.a", "prove.b")
-			c.Binary = present
-			for i, n := range c.Nodes {
-				tr.await(200)
-				c.shutDown([]string{n.Name})
-				c.start()
-				program.commands("--as prove send prove.old message", "--as prove recv prove.old --exit-empty")
-				// A new node asks the leader, which may be an old one, whether a deletion has to be audited.
-				gone := "prove.gone." + n.Name
-				program.commands("--as prove mailbox create "+gone, "--as prove mailbox rm "+gone+" --yes")
-				if level6 && i == 0 {
-					c.spillLeases("prove.spilled")
-				}
-				if level7 && i < len(c.Nodes)-1 {
-					program.useLevel7("prove." + n.Name)
-				}
-				if level6 && i < len(c.Nodes)-1 {
-					program.useLevel6("prove." + n.Name)
-				}
-				if level5 && i < len(c.Nodes)-1 {
-					program.useLevel5("prove." + n.Name)
-				}
-				if level4 && i < len(c.Nodes)-1 {
-					program.useLevel4("prove." + n.Name)
-				}
-				if level3 && i < len(c.Nodes)-1 {
-					program.useLevel3("prove." + n.Name)
-					program.compareReplicas()
-				}
-			}
-			tr.await(200)
-			// Until the product changes after a release, its source has the release's version.
-			versionsDiffer := program.version() != newer.version()
-			for _, binary := range []string{released, present} { // a step back, and forward again
-				c.Binary = binary
-				c.shutDown([]string{c.Nodes[0].Name})
-				c.start()
-				program.commands("--as prove send prove.old message", "--as prove recv prove.old --exit-empty")
-				tr.await(200)
-				if level7 && binary == released {
-					newer.useLevel7("prove.newer")
-				}
-				if level6 && binary == released {
-					newer.useLevel6("prove.newer")
-				}
-				if level5 && binary == released {
-					newer.useLevel5("prove.newer")
-				}
-				if level4 && binary == released {
-					newer.useLevel4("prove.newer")
-				}
-				if level3 && binary == released {
-					newer.useLevel3("prove.newer")
-					newer.compareReplicas()
-				}
-				found := fmt.Sprint(newer.command("doctor --skip no_leader,link_down"))
-				for finding, want := range map[string]bool{
-					"versions_differ":    binary == released && versionsDiffer,
-					"upgrade_unfinished": binary == present && level < machine.Level,
-				} {
-					if strings.Contains(found, finding) != want {
-						t.Errorf("doctor should find %s: %t, but says: %s", finding, want, found)
-					}
-				}
-			}
-			if c.checkFinalNack("prove.old", level3); c.level() != level {
-				t.Errorf("the cluster has left level %d by itself", level)
-			}
-			if !level4 {
-				c.checkOrderKeysAreRefused("prove.old")
-			}
-			newer.commands("upgrade finish --yes", "--as prove mailbox set prove.old life=1h",
-				"--as prove mailbox create prove.new --set max-messages=1", "--as prove send prove.new message")
-			tr.await(200)
-			if c.checkFinalNack("prove.old", true); c.level() != machine.Level {
-				t.Errorf("after the upgrade the cluster has level %d", c.level())
-			}
-			if level3 {
-				for _, prefix := range []string{"prove.n1", "prove.n2", "prove.newer"} {
-					program.drainLevel3(prefix)
-					if level4 {
-						program.drainLevel4(prefix)
-					}
-					if level5 {
-						program.drainLevel5(prefix)
-					}
-					if level6 {
-						program.drainLevel6(prefix)
-					}
-					if level7 {
-						for _, build := range []*cluster{program, newer} {
-							if !build.sendStep(prefix) {
-								t.Errorf("%s does not recognise the step of %s", build.Binary, prefix)
-							}
-						}
-						program.drainLevel7(prefix)
-					}
-				}
-			}
-			if level6 {
-				c.checkSpilledLeases("prove.spilled")
-			}
-			c.checkReleasedReceiverKeepsOrder(program, "prove.ordered")
-			c.checkBodies()
-			shown("nodes upgraded under load", len(c.Nodes))
-			sent, lost := tr.audit()
-			for _, line := range append(c.logs(), c.warnings()...) {
-				t.Error(line)
-			}
-			t.Logf("%d sends acknowledged, %d lost, %d of unknown outcome", sent, lost, tr.unknown)
-		})
+	released, present := buildPrevious(t), build(t, "../..")
+	dir := filepath.Join(t.TempDir(), "cluster")
+	initialize(t, released, dir, 3)
+	c, program, newer := openCluster(t, released, dir), openCluster(t, released, dir), openCluster(t, present, dir)
+	for _, n := range c.Nodes {
+		c.configure(n, patientJournal)
 	}
+	c.start()
+	program.commands("id new prove", "grant add prove manage prove.>", "--as prove mailbox create prove.old")
+	level := newer.level()
+	c.checkFinalNack("prove.old")
+	program.newVault()
+	program.command("id pack prove --out $TREE/prove.creds")
+	program.addService("shop", "--owns shop.> --secret shop-sealmq")
+	tr := newTraffic(t, harness.Connect(t, client.FromContext(filepath.Join(dir, "prove.creds"))), "prove.a", "prove.b")
+	restart := func(n *local.Node, binary string) {
+		tr.await(200)
+		c.Binary = binary
+		c.shutDown([]string{n.Name})
+		c.start()
+		program.commands("--as prove send prove.old message", "--as prove recv prove.old --exit-empty")
+	}
+	for i, n := range c.Nodes {
+		restart(n, present)
+		// A new node asks the leader, which may be an old one, whether a deletion has to be audited.
+		gone := "prove.gone." + n.Name
+		program.commands("--as prove mailbox create "+gone, "--as prove mailbox rm "+gone+" --yes")
+		if i == 0 {
+			c.spillLeases("prove.spilled")
+		}
+		if i < len(c.Nodes)-1 {
+			program.useAllLevels("prove." + n.Name)
+		}
+	}
+
+	restart(c.Nodes[0], released)
+	tr.await(200)
+	newer.useAllLevels("prove.newer")
+	// Until the product changes after a release, its source has the release's version.
+	newer.checkFindings(map[string]bool{
+		"versions_differ": program.version() != newer.version(), "upgrade_unfinished": false,
+	})
+	restart(c.Nodes[0], present)
+	tr.await(200)
+	newer.checkFindings(map[string]bool{"versions_differ": false, "upgrade_unfinished": level < machine.Level})
+	if c.checkFinalNack("prove.old"); c.level() != level {
+		t.Errorf("the cluster has left level %d by itself", level)
+	}
+
+	newer.commands("upgrade finish --yes", "--as prove mailbox set prove.old ttl=1h",
+		"--as prove mailbox create prove.new --set max-messages=1", "--as prove send prove.new message")
+	tr.await(200)
+	if c.checkFinalNack("prove.old"); c.level() != machine.Level {
+		t.Errorf("after the upgrade the cluster has level %d", c.level())
+	}
+	for _, prefix := range []string{"prove.n1", "prove.n2", "prove.newer"} {
+		for _, build := range []*cluster{program, newer} {
+			if !build.sendStep(prefix) {
+				t.Errorf("%s does not recognise the step of %s", build.Binary, prefix)
+			}
+		}
+		program.drainAllLevels(prefix)
+	}
+	c.checkSpilledLeases("prove.spilled")
+	c.checkReleasedReceiverKeepsOrder(program, "prove.ordered")
+	c.checkBodies()
+	shown("nodes upgraded under load", len(c.Nodes))
+	sent, lost := tr.audit()
+	for _, line := range append(c.logs(), c.warnings()...) {
+		t.Error(line)
+	}
+	t.Logf("%d sends acknowledged, %d lost, %d of unknown outcome", sent, lost, tr.unknown)
+}
+
+// checkFindings checks for each of some findings whether the doctor has it.
+func (c *cluster) checkFindings(wanted map[string]bool) {
+	c.t.Helper()
+	found := fmt.Sprint(c.command("doctor --skip no_leader,link_down"))
+	for finding, want := range wanted {
+		if strings.Contains(found, finding) != want {
+			c.t.Errorf("doctor should find %s: %t, but says: %s", finding, want, found)
+		}
+	}
+}
+
+// useAllLevels uses the features of every released level, and has the replicas compare the rows that this leaves.
+func (c *cluster) useAllLevels(prefix string) {
+	c.t.Helper()
+	c.useLevel7(prefix)
+	c.useLevel6(prefix)
+	c.useLevel5(prefix)
+	c.useLevel4(prefix)
+	c.useLevel3(prefix)
+	c.compareReplicas()
+}
+
+// drainAllLevels receives the messages that useAllLevels has left.
+func (c *cluster) drainAllLevels(prefix string) {
+	c.t.Helper()
+	c.drainLevel3(prefix)
+	c.drainLevel4(prefix)
+	c.drainLevel5(prefix)
+	c.drainLevel6(prefix)
+	c.drainLevel7(prefix)
 }
 
 // useLevel3 uses the features of level 3 on new mailboxes whose names begin with a prefix. It leaves messages in every
@@ -179,7 +146,7 @@ func (c *cluster) useLevel3(prefix string) {
 	}
 	lease := func(box string) string { return c.lease("prove", prefix+"."+box) }
 	must(c.t, os.WriteFile(filepath.Join(c.Dir, "large"), make([]byte, 1<<20+1), 0o600))
-	do("mailbox create @forms @shared @moved @erased --set opens=all --set life=90d",
+	do("mailbox create @forms @shared @moved @erased --set opens=all --set ttl=90d",
 		"mailbox create @dead --set failures=1 --set dead-keep=3d",
 		"mailbox create @small --set max-messages=1 --set overflow=drop-oldest",
 		"send @forms -f $TREE/large", "send @forms --compress -f $TREE/large", "send @forms,@shared,@small to-all",
@@ -428,8 +395,7 @@ var ofRestarts = []string{
 	"heartbeat timeout reached", "Election timeout reached", "failed to make requestVote RPC",
 	"rejecting vote request", "rejecting pre-vote request", "new leader elected", "clearing log suffix",
 	"failed to get previous log", "previous log term mis-match", "appendEntries rejected, sending older logs",
-	"skipping application of old log", "the journal grows above its size: it keeps what another node lacks",
-	"journal exceeds its size limit because it retains entries for a lagging node",
+	"skipping application of old log", "journal exceeds its size limit because it retains entries for a lagging node",
 }
 
 // warnings returns what the nodes have logged above INFO, except for what comes with a restart.

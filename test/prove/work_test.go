@@ -156,8 +156,8 @@ func workRate(t *testing.T, c *client.Client, prefetch int, besideSender bool) f
 	return float64(*workMessages) / took.Seconds()
 }
 
-// checkFinalNack checks that a final nack kills its message, or else says that it cannot and counts as a failure.
-func (c *cluster) checkFinalNack(mailbox string, supported bool) {
+// checkFinalNack checks that a final nack kills its message.
+func (c *cluster) checkFinalNack(mailbox string) {
 	t, service := c.t, c.connect("prove")
 	_, err := service.Send(t.Context(), mailbox, nil)
 	must(t, err)
@@ -166,8 +166,7 @@ func (c *cluster) checkFinalNack(mailbox string, supported bool) {
 	said := messages[0].Nack(t.Context(), client.Final())
 	again, err := service.Receive(t.Context(), mailbox)
 	must(t, errors.Join(append(service.AckAll(t.Context(), again...), err)...))
-	if supported && (said != nil || len(again) > 0) ||
-		!supported && (!errors.Is(said, client.CodeUnsupported) || len(again) != 1) {
+	if said != nil || len(again) > 0 {
 		t.Errorf("a final nack: %v, and %d came again", said, len(again))
 	}
 }
