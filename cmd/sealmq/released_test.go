@@ -37,7 +37,9 @@ func listFlags() (lines []string) {
 			}
 		})
 		for _, sub := range c.Commands() {
-			walk(sub)
+			if !sub.Hidden {
+				walk(sub)
+			}
 		}
 	}
 	walk(newRoot(&cli.App{Out: cli.NewOutput(io.Discard, io.Discard)}))

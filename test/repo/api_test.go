@@ -2,6 +2,7 @@ package repo
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"go/importer"
 	"go/token"
@@ -9,6 +10,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -20,10 +22,10 @@ import (
 // apiPackages are the packages that programs import.
 var apiPackages = []string{
 	"client", "client/admin", "client/clienttest", "client/handlertest", "client/otelsealmq", "client/postgres",
-	"envelope", "wire",
+	"envelope",
 }
 
-// A program that compiles with one release compiles with every later one.
+// A program that uses the names in the manual of one release compiles with the next.
 func TestReleasedAPI(t *testing.T) {
 	present := exported(t)
 	for _, line := range present {
@@ -31,7 +33,38 @@ func TestReleasedAPI(t *testing.T) {
 			t.Errorf("exported, but programs cannot name its type: %s", line)
 		}
 	}
-	released.Check(t, "testdata/api.txt", present)
+	shown := namesInManual(t)
+	released.CheckShown(t, "testdata/api.txt", present, func(line string) bool {
+		m := declaredName.FindStringSubmatch(line)
+		return shown[cmp.Or(m[2], m[1])]
+	})
+}
+
+var (
+	// declaredName matches the name that a line of api declares. If the line is about a field, that is the second.
+	declaredName = regexp.MustCompile(`^\w+: \w+ (?:\(\S+\) )?(\w+)(?: struct, ([A-Z]\w*))?`)
+	markdownCode = regexp.MustCompile("(?s)```.*?```|`[^`]+`")
+	identifier   = regexp.MustCompile(`\w+`)
+)
+
+// namesInManual returns the words in the code of the manual, apart from its internals. The lists of Node.js and Python
+// follow the same rule.
+func namesInManual(t *testing.T) map[string]bool {
+	pages, _ := filepath.Glob("../../docs/*/*.md")
+	pages = slices.DeleteFunc(pages, func(page string) bool { return filepath.Base(filepath.Dir(page)) == "internals" })
+	names := map[string]bool{}
+	for _, page := range append(pages, "../../README.md") {
+		text, err := os.ReadFile(page)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, code := range markdownCode.FindAllString(string(text), -1) {
+			for _, name := range identifier.FindAllString(code, -1) {
+				names[name] = true
+			}
+		}
+	}
+	return names
 }
 
 // exported returns what the packages export now. It reads the export data that the compiler has written.

@@ -1,7 +1,7 @@
 """The package keeps the names and parameters that it was released with.
 
 Each line describes one thing that a program can rely on, so that an addition never changes an existing line.
-"make promises" adds what is new to released.txt, and takes nothing away.
+"make promises" writes the lines to released.txt whose names the manual shows.
 """
 
 import ast
@@ -27,9 +27,21 @@ def test_the_released_names_and_parameters_stay() -> None:
     missing = sorted(promised - present)
     assert not missing, "\n".join(["released, and gone or changed:", *missing])
     if IS_RELEASE:
-        PROMISES.write_text("".join(f"{line}\n" for line in sorted(present)))
+        PROMISES.write_text("".join(f"{line}\n" for line in sorted(select_shown(present))))
     else:
         assert promised
+
+
+def select_shown(lines: set[str]) -> Iterator[str]:
+    """Yield the lines whose class, function or attribute is in the code of the manual, apart from its internals."""
+    root = Path(__file__).parents[3]
+    pages = [root / "README.md", *(page for page in root.glob("docs/*/*.md") if page.parent.name != "internals")]
+    code = (part for page in pages for part in re.findall("(?s)```.*?```|`[^`]+`", page.read_text("utf-8")))
+    shown = set(re.findall(r"\w+", " ".join(code)))
+    for line in lines:
+        path = line.removeprefix("the pytest fixture ").partition(" ")[0]
+        if re.sub(r"\.__\w+__$", "", path).rpartition(".")[2] in shown:
+            yield line
 
 
 def list_package() -> Iterator[str]:

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { readFileSync, writeFileSync } from 'node:fs'
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { test } from 'node:test'
 import { listTypes } from './released-types.js'
 
@@ -7,8 +7,25 @@ const modules = {}
 for (const entry of ['client', 'envelope', 'opentelemetry', 'postgres', 'testing', 'wire'])
   modules[entry] = await import(`../dist/${entry}/index.js`)
 
+/** Returns the words in the code of the package's README, and of the manual apart from its internals. */
+function namesInManual() {
+  const docs = new URL('../../../docs/', import.meta.url)
+  const pages = readdirSync(docs, { recursive: true }).filter((page) => /^(?!internals).*\.md$/.test(page))
+  const texts = [...pages, '../README.md', '../client/typescript/README.md'].map((p) => readFileSync(new URL(p, docs)))
+  return new Set(texts.flatMap((text) => `${text}`.match(/```.*?```|`[^`]+`/gs)?.join().match(/\w+/g) ?? []))
+}
+
+/** Returns the lines whose export or member the manual shows. No guide uses `sealmq/wire`. */
+function selectShown(lines) {
+  const shown = namesInManual()
+  return lines.filter((line) => {
+    const [, entry, name, member] = line.match(/^(\w+): (?:(?:function|number|object|string) )?(\w+)(?:\.(\w+))?/)
+    return entry !== 'wire' && shown.has(member ?? name)
+  })
+}
+
 /**
- * Checks that each line of a file is present. "make promises" adds what is new to the file, and takes nothing away.
+ * Checks that each line of a file is present. "make promises" then writes the lines that the manual shows.
  * @param {string} name
  * @param {string[]} lines
  */
@@ -18,7 +35,7 @@ function checkReleased(name, lines) {
   const promised = readFileSync(file, 'utf8').split(/\r?\n/).filter(Boolean)
   const missing = promised.filter((line) => !present.has(line))
   assert.deepEqual(missing, [])
-  if (process.env.SEALMQ_RELEASE) writeFileSync(file, `${[...present].sort().join('\n')}\n`)
+  if (process.env.SEALMQ_RELEASE) writeFileSync(file, `${selectShown([...present]).sort().join('\n')}\n`)
   else assert.ok(promised.length > 0)
 }
 

@@ -13,13 +13,20 @@ import (
 	"testing"
 )
 
-const header = `# What the manual of the last release offered to programs, one promise a line. Delete a line only together with an
-# upgrade step in the changelog. For a release, "make promises" adds what is new.
+const header = `# What the manual of the last release offered to programs, one promise a line. Delete a line only
+# together with an upgrade step in the changelog. For a release, "make promises" adds what is new.
 `
 
 // Check fails the test for each line of a file that is not among the present lines. If SEALMQ_RELEASE is set and no
 // line is missing, it writes the present lines to the file.
 func Check(t testing.TB, file string, present []string) {
+	t.Helper()
+	CheckShown(t, file, present, func(string) bool { return true })
+}
+
+// CheckShown is like [Check] for an interface of which the manual shows only a part. It writes only the lines that are
+// shown.
+func CheckShown(t testing.TB, file string, present []string, isShown func(line string) bool) {
 	t.Helper()
 	present = slices.Compact(slices.Sorted(slices.Values(present)))
 	text, err := os.ReadFile(file)
@@ -38,6 +45,7 @@ func Check(t testing.TB, file string, present []string) {
 		}
 	}
 	if os.Getenv("SEALMQ_RELEASE") != "" && !t.Failed() {
+		present = slices.DeleteFunc(present, func(line string) bool { return !isShown(line) })
 		if err := os.WriteFile(file, []byte(header+strings.Join(present, "\n")+"\n"), 0o644); err != nil {
 			t.Fatal(err)
 		}

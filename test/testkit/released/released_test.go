@@ -40,3 +40,15 @@ func TestPromisesOnlyGrow(t *testing.T) {
 		}
 	}
 }
+
+func TestReleasePromisesOnlyWhatIsShown(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "promises")
+	if err := os.WriteFile(file, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("SEALMQ_RELEASE", "1")
+	CheckShown(t, file, []string{"shown", "other"}, func(line string) bool { return line == "shown" })
+	if text, err := os.ReadFile(file); err != nil || string(text) != header+"shown\n" {
+		t.Errorf("the file has %q: %v", text, err)
+	}
+}
