@@ -38,7 +38,7 @@ RACED_INDIRECTLY = $(if $(SHORT),./broker/machine ./envelope ./storage ./storage
 # With SHORT, these do not meet it at all. make release-check races them.
 RACED_FOR_A_RELEASE = $(if $(SHORT),./test/full/% ./web% ./bench ./client/examples/% ./client/conformance%)
 UNRACED = ./broker/layout ./cmd/% ./wire% ./test/sim ./test/testkit% $(RACED_FOR_A_RELEASE) %/metamorphictest \
-  $(addprefix ./manage/,api fail ops parse provision report) $(RACED_INDIRECTLY) ./client/internal/minitoml \
+  $(addprefix ./manage/,api fail ops parse provision report) $(RACED_INDIRECTLY) ./internal/sys/tomlfile \
   $(addprefix ./internal/,audit codec credentials org schema sys/prefetch tracecontext)
 RACED = $(filter-out $(UNRACED),$(PLAIN))
 # With SHORT, make test-full runs only those tests of these packages that the race detector skips. A skip outside a test

@@ -11,9 +11,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"go.uber.org/goleak"
+
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/client/internal/errs"
-	"go.uber.org/goleak"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -132,6 +133,10 @@ func TestReceiveWaitsForEver(t *testing.T) {
 func TestEmptyKeyIsRefused(t *testing.T) {
 	f := newFake(t, 1)
 	alice, _ := pair(t, f)
+	huge := Key(strings.Repeat("k", maxKeyBytes+1))
+	if _, err := alice.Send(t.Context(), "box", []byte("x"), huge); !errs.Is(err, CodeBadRequest) {
+		t.Errorf("a huge key: %v", err)
+	}
 	if _, err := alice.Send(t.Context(), "box", []byte("x"), Key("")); !errs.Is(err, CodeBadRequest) {
 		t.Errorf("%v", err)
 	}

@@ -4,7 +4,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"net"
 	"os"
@@ -13,10 +12,11 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/sealmq/sealmq/client/internal/minitoml"
 	"github.com/sealmq/sealmq/internal/credentials"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/internal/sys/textfile"
+	"github.com/sealmq/sealmq/internal/sys/tomlfile"
 )
 
 const contextVersion = 1
@@ -49,7 +49,7 @@ func loadContext(path string) (*Context, error) {
 	if path == credentials.InVariable || credentials.CheckInputPath(path) != nil {
 		return loadCredentials(path)
 	}
-	b, err := readLimited(path)
+	b, err := textfile.ReadFile(path, textfile.MaxBytes)
 	if err != nil {
 		return nil, err
 	}
@@ -63,60 +63,48 @@ func loadContext(path string) (*Context, error) {
 // then inside that file. [Context.CAFile] does not exist, and [Context.IdentityDir] is the optional state directory.
 func (c *Context) HasCredentials() bool { return c.parts != nil }
 
-// readLimited reads no more of a file than the parser needs to refuse it as too long.
-func readLimited(path string) ([]byte, error) {
-	f, err := files.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	return io.ReadAll(io.LimitReader(f, minitoml.MaxBytes+1))
-}
-
 func parseContext(path string, b []byte) (*Context, error) {
-	tables, err := minitoml.Parse(path, b)
+	root, err := tomlfile.Parse(path, b, tomlfile.MaxSettings)
 	if err != nil {
 		return nil, err
 	}
-	root := tables[0]
-	if err := root.CheckRoot(contextVersion, "name", "cluster", "ca", "identity", "address"); err != nil {
+	if err := root.CheckRoot(contextVersion, "name", "cluster", "ca", "identity", "address", "nodes"); err != nil {
 		return nil, err
 	}
 	c := &Context{Nodes: map[string]string{}, path: path}
-	for _, t := range tables[1:] {
-		if len(t.Path) != 1 || t.Path[0] != "nodes" {
-			return nil, t.Fail(t.Line, "unknown table %s: only [nodes] is allowed", strings.Join(t.Path, "."))
+	nodes, err := root.ItemsOf("nodes")
+	if err != nil {
+		return nil, err
+	}
+	for _, node := range nodes {
+		if c.Nodes[node.Key], err = node.AsText(); err != nil {
+			return nil, err
 		}
-		for _, node := range t.Keys() {
-			if c.Nodes[node], err = t.Text(node); err != nil {
-				return nil, err
+		if err := checkNode(node.Key, node.Text); err != nil {
+			if slices.ContainsFunc(c.fields(), func(f contextField) bool { return f.key == node.Key }) {
+				err = fmt.Errorf("%s must appear before [nodes]", node.Key)
 			}
-			if err := checkNode(node, c.Nodes[node]); err != nil {
-				if slices.ContainsFunc(c.fields(), func(f contextField) bool { return f.key == node }) {
-					err = fmt.Errorf("%s must appear before [nodes]", node)
-				}
-				return nil, t.Fail(t.LineOf(node), "%v", err)
-			}
+			return nil, node.Fail("%v", err)
 		}
 	}
 	for _, f := range c.fields() {
-		if *f.value, err = root.Text(f.key); err != nil {
+		if *f.value, err = root.TextOf(f.key); err != nil {
 			return nil, err
 		}
 		if err := f.check(); err != nil {
-			return nil, root.Fail(root.LineOf(f.key), "%v", err)
+			return nil, root.Get(f.key).Fail("%v", err)
 		}
 	}
-	if root.Has("address") {
-		if c.Address, err = root.Text("address"); err != nil {
+	if address := root.Get("address"); address != nil {
+		if c.Address, err = address.AsText(); err != nil {
 			return nil, err
 		}
 		if err := checkAddress(c.Address); err != nil {
-			return nil, root.Fail(root.LineOf("address"), "%v", err)
+			return nil, address.Fail("%v", err)
 		}
 	}
 	if err := checkNodes(c.Nodes, c.Address); err != nil {
-		return nil, root.Fail(0, "%v under [nodes]", err)
+		return nil, root.Fail("%v under [nodes]", err)
 	}
 	return c, nil
 }
@@ -141,8 +129,8 @@ func (f contextField) check() error {
 		return fmt.Errorf("%s is empty: it must be a path", f.key)
 	case credentials.IsSecret(v):
 		return fmt.Errorf("%s must be a path, and not the content of a file", f.key)
-	case strings.ContainsAny(v, "\t\n\r"):
-		return fmt.Errorf(`%s contains \t, \n or \r: in a path, write / or \\ instead of \`, f.key)
+	case strings.ContainsAny(v, "\b\t\n\f\r\x1b"):
+		return fmt.Errorf(`%s contains an escape such as \t or \n: in a path, write / or \\ instead of \`, f.key)
 	case v != strings.TrimSpace(v):
 		return fmt.Errorf("%s begins or ends with a space: %+q", f.key, v)
 	}
@@ -223,10 +211,10 @@ func (c *Context) marshal() []byte {
 	var b strings.Builder
 	b.WriteString("# How to reach a SealMQ cluster, and as whom. Paths are relative to this file.\n")
 	fmt.Fprintf(&b, "version = %d\nname = %s\ncluster = %s\nca = %s\nidentity = %s\n", contextVersion,
-		minitoml.Quote(c.Name), minitoml.Quote(c.Cluster), minitoml.Quote(filepath.ToSlash(c.CA)),
-		minitoml.Quote(filepath.ToSlash(c.Identity)))
+		tomlfile.Quote(c.Name), tomlfile.Quote(c.Cluster), tomlfile.Quote(filepath.ToSlash(c.CA)),
+		tomlfile.Quote(filepath.ToSlash(c.Identity)))
 	if c.Address != "" {
-		fmt.Fprintf(&b, "address = %s\n", minitoml.Quote(c.Address))
+		fmt.Fprintf(&b, "address = %s\n", tomlfile.Quote(c.Address))
 	}
 	if len(c.Nodes) > 0 {
 		writeNodes(&b, c.Nodes)
@@ -237,7 +225,7 @@ func (c *Context) marshal() []byte {
 func writeNodes(b *strings.Builder, nodes map[string]string) {
 	b.WriteString("\n[nodes]\n")
 	for _, node := range slices.Sorted(maps.Keys(nodes)) {
-		fmt.Fprintf(b, "%s = %s\n", minitoml.Quote(node), minitoml.Quote(nodes[node]))
+		fmt.Fprintf(b, "%s = %s\n", tomlfile.Quote(node), tomlfile.Quote(nodes[node]))
 	}
 }
 

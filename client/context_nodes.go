@@ -8,10 +8,11 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/sealmq/sealmq/client/internal/minitoml"
 	"github.com/sealmq/sealmq/client/internal/store"
 	"github.com/sealmq/sealmq/client/internal/transport"
 	"github.com/sealmq/sealmq/internal/sys/durable"
+	"github.com/sealmq/sealmq/internal/sys/textfile"
+	"github.com/sealmq/sealmq/internal/sys/tomlfile"
 )
 
 // nodesFile is in the identity's directory. It lists the nodes that the cluster last named, if the context lacks any of
@@ -71,20 +72,21 @@ func (k *knownNodes) loadSaved() map[string]string {
 // readLearned returns the nodes in nodesFile, or none if that file is unusable or belongs to another cluster.
 func (k *knownNodes) readLearned() map[string]string {
 	nodes := map[string]string{}
-	text, err := readLimited(k.learned)
+	text, err := textfile.ReadFile(k.learned, textfile.MaxBytes)
 	if err != nil {
 		return nodes
 	}
-	tables, err := minitoml.Parse(k.learned, text)
-	if err != nil || len(tables) != 2 || tables[0].CheckRoot(contextVersion, "cluster") != nil {
+	root, err := tomlfile.Parse(k.learned, text, tomlfile.MaxSettings)
+	if err != nil || root.CheckRoot(contextVersion, "cluster", "nodes") != nil {
 		return nodes
 	}
-	if cluster, _ := tables[0].Text("cluster"); cluster != k.cluster {
+	if cluster, _ := root.TextOf("cluster"); cluster != k.cluster {
 		return nodes
 	}
-	for _, node := range tables[1].Keys() {
-		if address, err := tables[1].Text(node); err == nil && checkNode(node, address) == nil {
-			nodes[node] = address
+	named, _ := root.ItemsOf("nodes")
+	for _, node := range named {
+		if address, err := node.AsText(); err == nil && checkNode(node.Key, address) == nil {
+			nodes[node.Key] = address
 		}
 	}
 	return nodes
@@ -105,7 +107,7 @@ func (k *knownNodes) saveNodes(nodes map[string]string) {
 	}
 	var b strings.Builder
 	b.WriteString("# The nodes that the cluster last named. The client rewrites this file, and you can delete it.\n")
-	fmt.Fprintf(&b, "version = %d\ncluster = %s\n", contextVersion, minitoml.Quote(k.cluster))
+	fmt.Fprintf(&b, "version = %d\ncluster = %s\n", contextVersion, tomlfile.Quote(k.cluster))
 	writeNodes(&b, nodes)
 	if err := durable.Replace(k.learned, []byte(b.String())); err != nil {
 		k.log.Debug("cannot save the cluster's nodes", "error", err)

@@ -20,7 +20,8 @@ func ReadIdentity(path string) (*envelope.Identity, error) { return identity.Rea
 func WriteFormer(dir string, id *envelope.Identity) error { return identity.WriteLineage(dir, id) }
 
 // ReadPassphrase reads a passphrase from a file. It ignores trailing newlines and a leading byte order mark, and
-// rejects a file that other users can read.
+// rejects a file that other users can read. It does not decode the file: a key opens with the line of text in the
+// result, or else with its exact bytes.
 func ReadPassphrase(path string) ([]byte, error) { return identity.ReadPassphrase(path) }
 
 // PublicIdentity reads an identity's name and public key from its key file or its credentials file. sealed reports
@@ -50,7 +51,8 @@ func SetPassphraseContext(ctx context.Context, dir string, ask func() ([]byte, e
 	return identity.RewriteKeys(ctx, dir, ask, passphrase)
 }
 
-// CheckPassphrase returns an error if a new passphrase is too short or too long.
+// CheckPassphrase returns an error unless a new passphrase is one line of UTF-8 in the normal form NFC, with at least
+// 12 characters and no white space around them. [SetPassphrase] encrypts under exactly these bytes.
 func CheckPassphrase(passphrase []byte) error { return identity.CheckPassphrase(passphrase) }
 
 // RemovePassphrase removes the passphrase from an identity's directory and stores its private keys unencrypted. ask has

@@ -9,6 +9,7 @@ import (
 	"github.com/sealmq/sealmq/client/internal/names"
 	"github.com/sealmq/sealmq/internal/credentials"
 	"github.com/sealmq/sealmq/internal/sys/durable"
+	"github.com/sealmq/sealmq/internal/sys/textfile"
 )
 
 const organisationsFile = credentials.Organisations
@@ -30,7 +31,7 @@ type Organisation struct {
 // It returns none if there is no such file.
 func ReadOrganisations(dir string) (all []Organisation, err error) {
 	path := filepath.Join(dir, organisationsFile)
-	b, err := readLimited(path)
+	b, err := textfile.ReadFile(path, textfile.MaxBytes)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, nil
 	} else if err != nil {

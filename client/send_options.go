@@ -63,10 +63,17 @@ type sendOptions struct {
 	onResult func(FanoutResult)
 }
 
+// maxKeyBytes limits an idempotency key. Only its hash is sent, and a whole body can serve as one.
+const maxKeyBytes = wire.BodyBytes
+
 // checkOptions rejects options that are invalid for every mailbox.
 func (p *Pending) checkOptions() error {
 	if p.keyed && p.key == "" {
 		return errs.New(CodeBadRequest, nil, "the idempotency key is empty")
+	}
+	if len(p.key) > maxKeyBytes {
+		return errs.New(CodeBadRequest, nil, "the idempotency key has %d bytes, but the limit is %d", len(p.key),
+			maxKeyBytes)
 	}
 	if p.extra == nil {
 		return nil

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/crypto/argon2"
 
 	"github.com/sealmq/sealmq/internal/codec"
+	"github.com/sealmq/sealmq/internal/sys/passphrase"
 )
 
 // identitySealed is the version of an identity's bytes whose private key is sealed under a passphrase.
@@ -64,12 +65,25 @@ func (i *Identity) MarshalSealed(passphrase []byte) ([]byte, error) {
 
 // ParseSealedIdentity decrypts and parses the result of [Identity.MarshalSealed]. It returns [ErrPassphrase] if the
 // passphrase is wrong or the bytes were modified.
-func ParseSealedIdentity(b, passphrase []byte) (*Identity, error) {
+//
+// It tries the passphrase as a line of text, whose encoding and surrounding white space do not matter, and then as the
+// exact bytes.
+func ParseSealedIdentity(b, given []byte) (id *Identity, err error) {
 	s, err := parseSealedIdentity(b)
 	if err != nil {
 		return nil, malformed("identity", err)
 	}
-	aead, err := s.cost.deriveAEAD(passphrase, s.salt)
+	for _, form := range passphrase.Forms(given) {
+		if id, err = s.open(form); !errors.Is(err, ErrPassphrase) {
+			break
+		}
+	}
+	return id, err
+}
+
+// open decrypts the identity with exactly these bytes as its passphrase.
+func (s sealedIdentity) open(exact []byte) (*Identity, error) {
+	aead, err := s.cost.deriveAEAD(exact, s.salt)
 	if err != nil {
 		return nil, err
 	}

@@ -1,13 +1,14 @@
 package envelope
 
 import (
-	"bytes"
 	"encoding/base64"
 	"encoding/pem"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/sealmq/sealmq/internal/sys/textfile"
 )
 
 // MaxReceiptBytes is the length of the longest file that [ParseReceipt] reads.
@@ -70,7 +71,11 @@ func readBlocks(file []byte) (map[string][]byte, error) {
 	if len(file) > MaxReceiptBytes {
 		return nil, errors.New("the file is too large for a receipt")
 	}
-	text := withoutSpace(asciiText(file))
+	file, err := textfile.Decode("", file)
+	if err != nil {
+		return nil, err
+	}
+	text := withoutSpace(string(file))
 	if text == "" {
 		return nil, errors.New("the file is empty")
 	}
@@ -104,11 +109,3 @@ func readBlocks(file []byte) (map[string][]byte, error) {
 func pemBoundary(edge, kind string) string { return "-----" + edge + withoutSpace(kind) + "-----" }
 
 func withoutSpace(text string) string { return strings.Join(strings.Fields(text), "") }
-
-// asciiText returns ASCII text without the byte-order mark or the UTF-16 encoding that Windows programs add.
-func asciiText(file []byte) string {
-	if bytes.HasPrefix(file, []byte{0xff, 0xfe}) || bytes.HasPrefix(file, []byte{0xfe, 0xff}) {
-		return strings.ReplaceAll(string(file[2:]), "\x00", "")
-	}
-	return strings.TrimPrefix(string(file), "\ufeff")
-}

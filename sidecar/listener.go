@@ -14,7 +14,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/sealmq/sealmq/internal/bom"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/ingress"
 	"github.com/sealmq/sealmq/internal/sys/network"
@@ -166,7 +165,7 @@ func (c *certificate) load() error {
 	}
 	chain, noChain := parse.SmallFile(c.certFile)
 	key, noKey := parse.SmallFile(c.keyFile)
-	pair, err := tls.X509KeyPair(bom.Trim(chain), bom.Trim(key))
+	pair, err := tls.X509KeyPair(chain, key)
 	if err := cmp.Or(noChain, noKey, err); err != nil {
 		return fmt.Errorf("cannot load --tls-cert and --tls-key: %w", err)
 	}

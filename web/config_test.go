@@ -67,7 +67,7 @@ func TestConfigErrorsNameTheSetting(t *testing.T) {
 		trial + `rate_limit = -1`:                                 "rate_limit must be",
 		trial + `firewall = "off"`:                                "firewall must be",
 		trial + `firewall_skip = [7]`:                             "firewall_skip: 7 is not",
-		trial + strings.Repeat("a.", 20_000) + "a = 1":            "too much nesting",
+		trial + strings.Repeat("a.", 20_000) + "a = 1":            "more than 4096 keys",
 		trial + `urll = "x"`:                                      "there is no setting urll",
 		trial + `methods = []`:                                    "methods is empty",
 		trial + `methods = ["totp"]`:                              `methods has "totp"`,

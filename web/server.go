@@ -16,6 +16,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sealmq/sealmq/internal/sys/textfile"
 	"github.com/sealmq/sealmq/internal/sys/throttle"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/parse"
@@ -62,7 +63,9 @@ func (e ConfigError) Unwrap() error { return e.error }
 // LoadConfig reads and checks a web.toml. Its errors are a [ConfigError].
 func LoadConfig(path string) (*webconfig.Config, error) {
 	text, err := parse.SmallFile(path)
-	if err != nil {
+	if errors.As(err, new(*textfile.Error)) {
+		return nil, ConfigError{err}
+	} else if err != nil {
 		return nil, ConfigError{fmt.Errorf("%s: %s. Create the configuration with: sealmq issuer new NAME --people "+
 			"--out DIR --url URL", path, fail.FileReason(err))}
 	}

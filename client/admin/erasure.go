@@ -16,6 +16,7 @@ import (
 	"github.com/sealmq/sealmq/client/internal/pace"
 	"github.com/sealmq/sealmq/client/internal/transport"
 	"github.com/sealmq/sealmq/internal/sys/beat"
+	"github.com/sealmq/sealmq/internal/sys/textfile"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -164,9 +165,13 @@ const statementBlock = "SEALMQ ERASURE STATEMENT V1"
 // VerifyErasure verifies an [Erasure.Certificate] against the cluster's client CA, and returns its contents. It works
 // offline, and also after the nodes' TLS certificates have expired. Errors have the code client.CodeBadSeal.
 func VerifyErasure(certificate []byte, authorities *x509.CertPool) (*Erasure, error) {
+	certificate, err := textfile.Decode("", certificate)
+	if err != nil {
+		return nil, errs.New(errs.CodeBadSeal, err, "the certificate of erasure")
+	}
 	var text []byte // without what mail and editors add
 	for line := range bytes.FieldsFuncSeq(certificate, func(r rune) bool { return r == '\r' || r == '\n' }) {
-		text = append(append(text, bytes.Trim(line, "\ufeff \t")...), '\n')
+		text = append(append(text, bytes.Trim(line, " \t")...), '\n')
 	}
 	var statements []*wire.ErasureStatement
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
@@ -182,7 +187,7 @@ func VerifyErasure(certificate []byte, authorities *x509.CertPool) (*Erasure, er
 	}
 	// Package pem passes over blocks that it cannot read.
 	if n := len(statements); n == 0 || bytes.Count(text, []byte(statementBlock)) != 2*n {
-		return nil, errs.New(errs.CodeBadSeal, nil, "the file is damaged, or is not a UTF-8 certificate of erasure")
+		return nil, errs.New(errs.CodeBadSeal, nil, "the file is damaged, or is not a certificate of erasure")
 	}
 	return erasureOf(statements, authorities)
 }

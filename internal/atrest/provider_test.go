@@ -50,13 +50,15 @@ func TestPassphraseRoot(t *testing.T) {
 	if _, err := OpenRings(file, rootWith(t, FromPassphrase, "seven gro\u0308ßer otters")); err != nil {
 		t.Errorf("with a decomposed letter: %v", err)
 	}
+	if _, err := OpenRings(file, rootWith(t, FromPassphrase, "\n"+testPassphrase+" \n")); err != nil {
+		t.Errorf("with white space around it: %v", err)
+	}
 	if _, err := OpenRings(file, rootWith(t, FromPassphrase, testPassphrase+"!")); !errors.Is(err, ErrWrongKey) {
 		t.Errorf("another passphrase: %v", err)
 	}
 	for text, reason := range map[string]string{
-		"": "fewer than 12", "otters\n": "fewer than 12", testPassphrase + "\nmore": "one line",
-		"\xff\xfea\x00":        "UTF-8",
-		testPassphrase + " \n": "white space", strings.Repeat("otters", 200): "longer",
+		"": "empty", "otters\n": "fewer than 12", testPassphrase + "\nmore": "one line",
+		"seven gr\xf6\xdfer otters": "UTF-8", strings.Repeat("otters", 700): "longer",
 	} {
 		_, err := OpenRoot(FromPassphrase + fileWith(t, text, 0o600))
 		if said := fmt.Sprint(err); !strings.Contains(said, reason) || strings.Contains(said, "otters") {

@@ -1,16 +1,14 @@
 package atrest
 
 import (
-	"bytes"
 	"crypto/cipher"
 	"fmt"
-	"slices"
 	"unicode/utf8"
 
 	"golang.org/x/crypto/argon2"
-	"golang.org/x/text/unicode/norm"
 
 	"github.com/sealmq/sealmq/internal/codec"
+	"github.com/sealmq/sealmq/internal/sys/passphrase"
 )
 
 const (
@@ -19,46 +17,34 @@ const (
 	argonKiB, argonMostKiB         = 64 << 10, 256 << 10
 	argonPasses, argonMostPasses   = 3, 16
 	argonThreads, argonMostThreads = 4, 16
-
-	passphraseLeast = 12   // characters
-	passphraseMost  = 1024 // bytes
 )
 
-// passphrase wraps under a key that Argon2id makes of one line of text. All passphrases have the same id: one that told
-// them apart would be a cheaper way to try a guess.
-type passphrase struct{ text *[]byte }
+// passphraseKey wraps under a key that Argon2id makes of one line of text. All passphrases have the same id: one that
+// told them apart would be a cheaper way to try a guess.
+type passphraseKey struct{ text *[]byte }
 
-// passphraseRoot reads a passphrase, without the byte order mark and the ends of lines that editors put around it.
+// passphraseRoot reads the passphrase in a file.
 func passphraseRoot(path string) (Root, error) {
-	file, err := readSecretFile(path, passphraseMost+1)
+	file, err := readSecretFile(path, passphrase.MaxBytes+1)
 	if err != nil {
 		return nil, err
 	}
-	text := bytes.Trim(bytes.TrimPrefix(file, []byte("\ufeff")), "\r\n")
-	reason := ""
-	switch {
-	case len(file) > passphraseMost:
-		reason = fmt.Sprintf("is longer than %d bytes", passphraseMost)
-	case !utf8.Valid(text) || bytes.IndexByte(text, 0) >= 0:
-		reason = "is not UTF-8 text"
-	case bytes.ContainsAny(text, "\r\n"):
-		reason = "has more than one line"
-	case len(bytes.TrimSpace(text)) < len(text):
-		reason = "has white space before or after the passphrase"
-	case utf8.RuneCount(text) < passphraseLeast:
-		reason = fmt.Sprintf("has a passphrase of fewer than %d characters", passphraseLeast)
-	default:
-		return &passphrase{&text}, nil
+	text, err := passphrase.Line(file)
+	if err == nil && utf8.RuneCount(text) < passphrase.MinCharacters {
+		err = passphrase.ErrTooShort
 	}
-	return nil, &KeyFileError{Path: path, Reason: reason}
+	if err != nil {
+		return nil, &KeyFileError{Path: path, Reason: "has a passphrase that " + err.Error()}
+	}
+	return &passphraseKey{&text}, nil
 }
 
-func (p *passphrase) ID() string { return "passphrase" }
+func (p *passphraseKey) ID() string { return "passphrase" }
 
 // Format prints the root key's ID instead of the passphrase, for every verb.
-func (p *passphrase) Format(f fmt.State, _ rune) { fmt.Fprintf(f, "Root(%s)", p.ID()) }
+func (p *passphraseKey) Format(f fmt.State, _ rune) { fmt.Fprintf(f, "Root(%s)", p.ID()) }
 
-func (p *passphrase) Wrap(key, aad []byte) ([]byte, error) {
+func (p *passphraseKey) Wrap(key, aad []byte) ([]byte, error) {
 	parameters := append(codec.AppendU32(codec.AppendU32(nil, argonKiB), argonPasses), argonThreads)
 	parameters = append(parameters, randomBytes(saltSize)...)
 	aead, info, err := p.derive(*p.text, parameters, aad)
@@ -68,14 +54,12 @@ func (p *passphrase) Wrap(key, aad []byte) ([]byte, error) {
 	return aead.Seal(codec.AppendBytes8(codec.AppendBytes8(nil, []byte(argonName)), parameters), nil, key, info), nil
 }
 
-func (p *passphrase) Unwrap(wrapped, aad []byte) ([]byte, error) {
+func (p *passphraseKey) Unwrap(wrapped, aad []byte) ([]byte, error) {
 	parameters, sealed, err := splitWrapped(wrapped, argonName)
 	if err != nil {
 		return nil, err
 	}
-	// A passphrase is used as it was written. Systems write a letter with an accent as one code point, or as two.
-	forms := [][]byte{*p.text, norm.NFC.Bytes(*p.text), norm.NFD.Bytes(*p.text)}
-	for _, text := range slices.CompactFunc(forms, bytes.Equal) {
+	for _, text := range passphrase.Forms(*p.text) {
 		aead, info, err := p.derive(text, parameters, aad)
 		if err != nil {
 			return nil, err
@@ -88,7 +72,7 @@ func (p *passphrase) Unwrap(wrapped, aad []byte) ([]byte, error) {
 	return nil, fmt.Errorf("%w: the passphrase is incorrect", ErrWrongKey)
 }
 
-func (p *passphrase) derive(text, parameters, aad []byte) (aead cipher.AEAD, info []byte, err error) {
+func (p *passphraseKey) derive(text, parameters, aad []byte) (aead cipher.AEAD, info []byte, err error) {
 	r := codec.NewReader(parameters)
 	kib, passes, threads, salt := r.U32(), r.U32(), r.U8(), r.Take(saltSize)
 	if r.Done() != nil || kib > argonMostKiB || passes == 0 || passes > argonMostPasses ||

@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/sealmq/sealmq/internal/codec"
+	"github.com/sealmq/sealmq/internal/sys/textfile"
 )
 
 // The parts of credentials. Each has the name and the format of a file of an identity's directory.
@@ -87,6 +88,10 @@ func (f Files) Format(to fmt.State, _ rune) { fmt.Fprint(to, slices.Sorted(maps.
 
 // Recognize reports whether a text is meant as credentials, even if one of its ends is cut off.
 func Recognize(text []byte) bool {
+	if decoded, err := textfile.Decode("", text); err == nil {
+		defer clear(decoded)
+		text = decoded
+	}
 	return bytes.Contains(text, []byte("SEALMQ CREDENTIALS-")) || bytes.Contains(text, []byte("-BEGIN SEALMQ C")) ||
 		bytes.Contains(text, []byte("# SealMQ credentials. Pass"))
 }
@@ -121,11 +126,15 @@ func Parse(text []byte) (Files, error) {
 }
 
 func splitText(text []byte) (before, encoded, after []byte, err error) {
+	if len(text) > MaxBytes {
+		return nil, nil, nil, errTooLarge
+	}
+	if text, err = textfile.Decode("", text); err != nil {
+		return nil, nil, nil, err
+	}
 	before, rest, begins := bytes.Cut(text, []byte(beginMarker))
 	encoded, after, ends := bytes.Cut(rest, []byte(endMarker))
 	switch {
-	case len(text) > MaxBytes:
-		err = errTooLarge
 	case !begins:
 		err = errNoBeginning
 	case !ends:
@@ -140,7 +149,7 @@ func splitText(text []byte) (before, encoded, after []byte, err error) {
 func (f Files) Marshal() []byte { return slices.Concat([]byte(comment), f.encode("\n"), []byte("\n")) }
 
 // ReplaceIn returns a text with f in place of the credentials that it has. The surroundings, the indentation and the
-// line endings stay, so that the manifest of a Secret remains one.
+// line endings stay, so that the manifest of a Secret remains one. The result is UTF-8 without a byte order mark.
 func (f Files) ReplaceIn(text []byte) ([]byte, error) {
 	before, encoded, after, err := splitText(text)
 	if err != nil {

@@ -18,13 +18,23 @@ func TestFormatIsStable(t *testing.T) {
 	}
 }
 
+func TestTextMayBeUTF16(t *testing.T) {
+	wide := []byte("\xff\xfe" + strings.Join(strings.Split(string(example.Marshal()), ""), "\x00") + "\x00")
+	if got, err := Parse(wide); !Recognize(wide) || !reflect.DeepEqual(got, example) {
+		t.Errorf("%v, %v", got, err)
+	}
+	if got, err := example.ReplaceIn(wide); !bytes.Equal(got, example.Marshal()) {
+		t.Errorf("%q, %v", got, err)
+	}
+}
+
 func TestTextSurvivesEditors(t *testing.T) {
 	text := string(example.Marshal())
 	for _, lineBreak := range []string{"\n", "\r\n", "\r", "\n    ", " \r\n\t", " ", ""} {
 		wrap := func(text string) []byte {
-			return []byte("\ufeffkey: |\n" + strings.ReplaceAll(text, "\n", lineBreak) + "other: 1")
+			return []byte("key: |\n" + strings.ReplaceAll(text, "\n", lineBreak) + "other: 1")
 		}
-		if got, err := Parse(wrap(text)); err != nil || !reflect.DeepEqual(got, example) {
+		if got, err := Parse(append([]byte("\ufeff"), wrap(text)...)); err != nil || !reflect.DeepEqual(got, example) {
 			t.Errorf("%q: %v, %v", lineBreak, got, err)
 		}
 		next := Files{CA: make([]byte, 100)}

@@ -1,6 +1,7 @@
 package pki
 
 import (
+	"bytes"
 	"crypto"
 	"crypto/ecdsa"
 	"crypto/elliptic"
@@ -17,9 +18,9 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/sealmq/sealmq/internal/bom"
 	"github.com/sealmq/sealmq/internal/signing"
 	"github.com/sealmq/sealmq/internal/sys/durable"
+	"github.com/sealmq/sealmq/internal/sys/textfile"
 )
 
 const (
@@ -309,8 +310,12 @@ func NewRequest(name string, units ...string) (requestPEM, keyPEM []byte, err er
 
 // ParseRequest parses a certificate signing request, and checks its signature, its key and the form of its name.
 func ParseRequest(requestPEM []byte) (*x509.CertificateRequest, error) {
-	block, rest := pem.Decode(bom.Trim(requestPEM))
-	if block == nil || block.Type != "CERTIFICATE REQUEST" || len(rest) != 0 {
+	text, err := textfile.Decode("", requestPEM)
+	if err != nil {
+		return nil, err
+	}
+	block, rest := pem.Decode(text)
+	if block == nil || block.Type != "CERTIFICATE REQUEST" || len(bytes.TrimSpace(rest)) != 0 {
 		return nil, errors.New("expected exactly one PEM certificate request")
 	}
 	request, err := x509.ParseCertificateRequest(block.Bytes)

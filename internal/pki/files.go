@@ -9,14 +9,11 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/sealmq/sealmq/internal/bom"
 	"github.com/sealmq/sealmq/internal/signing"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/internal/sys/textfile"
 )
-
-// maxFileBytes bounds what is read as a certificate or key.
-const maxFileBytes = 1 << 20
 
 // FileError reports a problem with a certificate or key file.
 type FileError struct {
@@ -34,7 +31,7 @@ func readFile(path string) ([]byte, error) {
 	if !info.Mode().IsRegular() {
 		return nil, &FileError{path, "is not a regular file"}
 	}
-	if info.Size() > maxFileBytes {
+	if info.Size() > textfile.MaxBytes {
 		return nil, &FileError{path, "is too large for a certificate or key"}
 	}
 	return files.ReadFile(path)
@@ -46,11 +43,24 @@ func ReadBlock(path, blockType string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	block, _ := pem.Decode(bom.Trim(data))
+	block, err := firstBlock(path, data)
+	if err != nil {
+		return nil, err
+	}
 	if block == nil || block.Type != blockType {
 		return nil, &FileError{path, "is not a PEM file with a block of the type " + blockType}
 	}
 	return block.Bytes, nil
+}
+
+// firstBlock returns the first PEM block in the content of a file, or nil if there is none.
+func firstBlock(path string, data []byte) (*pem.Block, error) {
+	text, err := textfile.Decode("", data)
+	if err != nil {
+		return nil, &FileError{path, err.Error()}
+	}
+	block, _ := pem.Decode(text)
+	return block, nil
 }
 
 // readKey reads the private key of a certificate that is not a CA's.
@@ -116,7 +126,10 @@ func ReadSigningKey(path string) (crypto.Signer, error) {
 
 // ParseSigningKey parses the content of a key file. The path is for errors.
 func ParseSigningKey(path string, data []byte) (crypto.Signer, error) {
-	block, _ := pem.Decode(bom.Trim(data))
+	block, err := firstBlock(path, data)
+	if err != nil {
+		return nil, err
+	}
 	if block != nil && block.Type == signing.BlockType {
 		key, err := signing.Parse(block)
 		if err != nil {
@@ -149,10 +162,14 @@ func readCerts(path string) ([]*x509.Certificate, error) {
 }
 
 func parseCerts(data []byte) ([]*x509.Certificate, error) {
+	data, err := textfile.Decode("", data)
+	if err != nil {
+		return nil, err
+	}
 	var certs []*x509.Certificate
 	for {
 		var block *pem.Block
-		if block, data = pem.Decode(bom.Trim(data)); block == nil {
+		if block, data = pem.Decode(data); block == nil {
 			break
 		}
 		if block.Type != "CERTIFICATE" {

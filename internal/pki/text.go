@@ -4,7 +4,7 @@ import (
 	"crypto/tls"
 	"errors"
 
-	"github.com/sealmq/sealmq/internal/bom"
+	"github.com/sealmq/sealmq/internal/sys/textfile"
 )
 
 // ParseLives describes the certificates in PEM text.
@@ -18,7 +18,10 @@ func ParseLives(text []byte) (all []Life, err error) {
 
 // HasKey reports whether PEM text has the certificate's private key.
 func (c *Certificate) HasKey(text []byte) bool {
-	_, err := tls.X509KeyPair(c.PEM(), bom.Trim(text))
+	text, err := textfile.Decode("", text)
+	if err == nil {
+		_, err = tls.X509KeyPair(c.PEM(), text)
+	}
 	return err == nil
 }
 

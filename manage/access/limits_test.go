@@ -20,31 +20,24 @@ func repeatNumbered(count int, format string) string {
 
 func TestFileBeyondALimitIsRefusedWithItsLine(t *testing.T) {
 	const head = "\n[service.a]\n"
-	longKey := strings.Repeat("k", mostKeyBytes/2)
-	kibibyte := "a=" + strings.Repeat("1", 1021) + "\n"
 	for name, c := range map[string]struct {
 		text, reason string
 		line         int
 	}{
-		"a long table name": {"\n[" + strings.Repeat("a", 100_000) + "]\nb = 1", "longer than", 2},
-		"a long pattern":    {head + "owns = ['" + strings.Repeat("a", 4<<20) + "']", "longer than", 3},
-		"a long whole name": {"[" + longKey + "]\n" + longKey + " = 1", "longer than", 2},
-		"parts of one name": {"[a.b]\nc = [{ d.e = {\nf.g = 1 } }]", "too deeply", 3},
-		"nested lists":      {head + "owns = " + strings.Repeat("[", mostDepth+1), "too deeply", 3},
-		"behind strings":    {`a = ["""\"#""""", ''''#'''', "\\", '\', [[[[[[`, "too deeply", 1},
-		"lines":             {strings.Repeat("\n", mostLines+1), "lines", mostLines + 1},
-		"content":           {strings.Repeat(kibibyte, 7<<10), "without its comments", 6<<10 + 1},
-		"keys":              {repeatNumbered(mostKeys+1, "k%d = 1\n"), "different keys", mostKeys + 1},
-		"tables":            {strings.Repeat("[[a]]\n", mostTables+1), "tables", mostTables + 1},
-		"dotted tables":     {"a = [\n" + strings.Repeat("{b.c.d = 1},", mostTables/3+1), "tables", 2},
-		"values":            {head + "owns = [" + strings.Repeat("1,", mostItems), "keys and values", 3},
+		"a long table name": {"\n[" + strings.Repeat("a", 100_000) + "]\nb = 1", "unknown key", 2},
+		"a long pattern":    {head + "owns = ['" + strings.Repeat("a", 4<<20) + "']", "aaa", 3},
+		"nested lists":      {head + "owns = " + strings.Repeat("[", 100_000), "nested", 3},
+		"keys":              {repeatNumbered(mostItems+1, "k%d = 1\n"), "keys and values", mostItems + 1},
+		"values":            {head + "owns = [" + strings.Repeat("1,", mostItems) + "]", "keys and values", 3},
+		"a huge list":       {head + "owns = [" + strings.Repeat("1,", mostMarks), "keys and values", 0},
 		"grants": {
 			head + "sends = [\n" + repeatNumbered(mostRules+2, "'m%d',\n") + "]", "grants", mostRules + 4,
 		},
 	} {
 		_, err := parseFile("access.toml", []byte(c.text))
 		problems, _ := errors.AsType[fail.ConfigErrors](err)
-		if len(problems) != 1 || problems[0].Line != c.line || !strings.Contains(problems[0].Reason, c.reason) {
+		if len(problems) != 1 || problems[0].Line != c.line || !strings.Contains(problems[0].Reason, c.reason) ||
+			len(problems[0].Reason) > 1000 {
 			t.Errorf("%s: got %.200v", name, err)
 		}
 	}
@@ -53,7 +46,7 @@ func TestFileBeyondALimitIsRefusedWithItsLine(t *testing.T) {
 func TestLongestNamesAreWithinTheLimits(t *testing.T) {
 	name, mailbox := strings.Repeat("s", 31)+"."+strings.Repeat("s", 32), strings.Repeat("mailbox.", 15)+">"
 	text := fmt.Sprintf("# %s\nservice = { %q = { grants = [{ actions = 'send', on = '''%s''' }] } }\n",
-		strings.Repeat("[.", mostValueBytes), name, mailbox)
+		strings.Repeat("[.", 1024), name, mailbox)
 	if f, err := parseFile("access.toml", []byte(text)); err != nil || len(f.grants) != 1 {
 		t.Error(err)
 	}

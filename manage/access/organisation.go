@@ -9,6 +9,7 @@ import (
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/internal/sys/textfile"
 	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
 )
@@ -115,7 +116,7 @@ func (c Cluster) listCertifiedSigners(certificates []*pki.Certificate) (signers 
 // readTrustedCAs returns the CA certificates that the context trusts, from its CA file or its credentials file.
 func (c Cluster) readTrustedCAs() ([]byte, error) {
 	if !c.Context.HasCredentials() {
-		return files.ReadFile(c.Context.CAFile())
+		return textfile.ReadFile(c.Context.CAFile(), textfile.MaxBytes)
 	}
 	parts, _, err := credentials.Read(c.Context.Path())
 	return parts[credentials.CA], err

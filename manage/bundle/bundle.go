@@ -20,6 +20,7 @@ import (
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/internal/sys/textfile"
 	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/tree"
 )
@@ -80,7 +81,7 @@ func PackNode(caDir, dir string) (*Bundle, error) {
 		b.Files[name+".crt"] = string(c.PEM())
 	}
 	for name, path := range sources {
-		if text, err := files.ReadFile(path); err == nil {
+		if text, err := textfile.ReadFile(path, textfile.MaxBytes); err == nil {
 			b.Files[name] = string(text)
 		} else if name != EnvFile || !errors.Is(err, fs.ErrNotExist) {
 			return nil, err

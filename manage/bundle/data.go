@@ -12,6 +12,7 @@ import (
 
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/internal/sys/textfile"
 )
 
 // The first node of a restored cluster also needs its data directory. That can be as large as the backup, so it follows
@@ -41,6 +42,7 @@ func (b Bundle) WriteWithData(w io.Writer, dataDir, keyFile string) (err error) 
 
 // Read is like [Parse] for a stream. If data follows, it leaves that for [Bundle.UnpackData].
 func Read(r io.Reader) (*Bundle, error) {
+	r = textfile.NewReader(r) // Data passes unchanged, because no byte order mark precedes a bundle that has any.
 	text, err := io.ReadAll(io.LimitReader(r, maxBundleBytes))
 	if err != nil {
 		return nil, err

@@ -10,7 +10,7 @@ import (
 
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/durable"
-	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/internal/sys/textfile"
 )
 
 // HostSettings go into all bundles of a tree, so that a later node is installed like the first ones.
@@ -38,7 +38,7 @@ func (s HostSettings) Save(tree string) error {
 // readAllowed reads and validates the addresses in a tree's node.allow. A missing file has none.
 func readAllowed(tree string) ([]string, error) {
 	path := filepath.Join(tree, nodeAllowFile)
-	text, err := files.ReadFile(path)
+	text, err := textfile.ReadFile(path, textfile.MaxBytes)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/internal/sys/textfile"
 	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/tree"
 )
@@ -25,7 +26,7 @@ func (b *Bundle) addLaterMembers(treeDir string, register *ca.Register) {
 		if newest := register.ForKey(c); newest != nil && newest.Retired {
 			continue
 		}
-		other, _ := files.ReadFile(filepath.Join(dir, ConfigFile))
+		other, _ := textfile.ReadFile(filepath.Join(dir, ConfigFile), textfile.MaxBytes)
 		if member := findMember(string(other), e.Name()); member != nil {
 			b.Files[ConfigFile] = addMember(b.Files[ConfigFile], member)
 		}

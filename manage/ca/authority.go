@@ -10,6 +10,7 @@ import (
 	"github.com/sealmq/sealmq/internal/signing"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/internal/sys/textfile"
 )
 
 // Kinds are the kinds of CAs that a cluster has, one for each listener of a node.
@@ -75,7 +76,7 @@ func (a Authorities) IssueNode(caDir, tlsDir, node string, hosts []string) error
 		if err := KeepIssued(caDir, leaf.CertPEM); err != nil {
 			return err
 		}
-		authority, err := files.ReadFile(pki.CertFile(caDir, kind))
+		authority, err := textfile.ReadFile(pki.CertFile(caDir, kind), textfile.MaxBytes)
 		if err != nil {
 			return err
 		}

@@ -9,11 +9,11 @@ import (
 	"path"
 	"path/filepath"
 
-	"github.com/sealmq/sealmq/internal/bom"
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/internal/sys/textfile"
 )
 
 // Files is an in-memory copy of a CA directory. It maps slash-separated file names to their contents.
@@ -71,7 +71,8 @@ func (f Files) addOrganisation(dir string) error {
 
 // Organisation returns the key and the enforcement of the organisation, or nil if there is none.
 func (f Files) Organisation() *org.Membership {
-	block, _ := pem.Decode(bom.Trim(f[orgPublicFile]))
+	text, _ := textfile.Decode(orgPublicFile, f[orgPublicFile])
+	block, _ := pem.Decode(text)
 	if block == nil {
 		return nil
 	}

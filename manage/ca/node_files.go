@@ -5,8 +5,8 @@ import (
 	"path/filepath"
 
 	"github.com/sealmq/sealmq/internal/pki"
-	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/internal/sys/shell"
+	"github.com/sealmq/sealmq/internal/sys/textfile"
 )
 
 // NodeFiles are the certificates and TLS keys of a node, as they were copied from its host.
@@ -57,7 +57,7 @@ func readKeyOf(c *Certificate, path string) ([]byte, error) {
 	if _, err := pki.ReadSigningKey(path); err != nil { // This refuses devices, huge files and exposed keys.
 		return nil, err
 	}
-	text, err := files.ReadFile(path)
+	text, err := textfile.ReadFile(path, textfile.MaxBytes)
 	if err != nil {
 		return nil, err
 	}
@@ -75,7 +75,7 @@ func (n *NodeFiles) CollectTLSFiles(ca string) (contents map[string][]byte, err 
 		base := filepath.Join("tls", string(c.Name.Kind))
 		contents[base+".crt"] = c.PEM()
 		contents[base+".key"] = n.keys[c.Name.Kind]
-		contents[base+"-ca.crt"], err = files.ReadFile(pki.CertFile(ca, c.Name.Kind))
+		contents[base+"-ca.crt"], err = textfile.ReadFile(pki.CertFile(ca, c.Name.Kind), textfile.MaxBytes)
 		if err != nil {
 			return nil, err
 		}

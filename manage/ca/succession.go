@@ -8,6 +8,7 @@ import (
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/internal/sys/textfile"
 	"github.com/sealmq/sealmq/manage/tree"
 )
 
@@ -169,7 +170,7 @@ func runSuccessionStep(caDir string, step successionStep,
 
 // distributeTrustedCAs copies the trusted CA certificates of one kind to the nodes and the [tree.TrustFile].
 func distributeTrustedCAs(ca string, kind pki.Kind) error {
-	trusted, err := files.ReadFile(pki.CertFile(ca, kind))
+	trusted, err := textfile.ReadFile(pki.CertFile(ca, kind), textfile.MaxBytes)
 	if err != nil {
 		return err
 	}

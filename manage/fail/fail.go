@@ -15,6 +15,7 @@ import (
 	"github.com/sealmq/sealmq/internal/advice"
 	"github.com/sealmq/sealmq/internal/nodeerr"
 	"github.com/sealmq/sealmq/internal/signing"
+	"github.com/sealmq/sealmq/internal/sys/textfile"
 	"github.com/sealmq/sealmq/manage/ca"
 )
 
@@ -259,7 +260,26 @@ func FileReason(err error) string {
 	case errors.Is(err, fs.ErrPermission):
 		return "not readable by this user"
 	}
+	if e, is := errors.AsType[*textfile.Error](err); is {
+		return (&textfile.Error{Line: e.Line, Reason: e.Reason}).Error()
+	}
 	return err.Error()
+}
+
+// OfText turns an error about the content of a text file into one of usage. It returns other errors as they are.
+func OfText(err error) error {
+	if !errors.As(err, new(*textfile.Error)) {
+		return err
+	}
+	return &Error{Exit: ExitUsage, Code: "usage", Message: err.Error(), Err: err}
+}
+
+// ConfigErrorsOf returns an error about a file as its only problem.
+func ConfigErrorsOf(file string, err error) ConfigErrors {
+	if e, is := errors.AsType[*textfile.Error](err); is {
+		return ConfigErrors{{File: file, Line: e.Line, Reason: e.Reason}}
+	}
+	return ConfigErrors{{File: file, Reason: FileReason(err)}}
 }
 
 // Tally counts the results of a request with several items: handles, or names of mailboxes.

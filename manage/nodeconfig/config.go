@@ -81,7 +81,7 @@ func (c *Config) Verified() (*Config, error) {
 func Read(file string, environment []string, flags map[string]string) (*Config, error) {
 	data, err := parse.SmallFile(file)
 	if err != nil {
-		return nil, fail.ConfigErrors{{File: file, Reason: fail.FileReason(err)}}
+		return nil, fail.ConfigErrorsOf(file, err)
 	}
 	c := &Config{File: file, settings: map[string]setting{}}
 	for _, k := range Keys {

@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker"
+	"github.com/sealmq/sealmq/internal/sys/tomlfile"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/local"
-	"github.com/sealmq/sealmq/manage/parse"
 )
 
 func provisioned(t *testing.T) *local.Cluster {
@@ -222,16 +222,6 @@ func TestConfigMembers(t *testing.T) {
 	} {
 		if _, err := parseMembers(text); err == nil {
 			t.Errorf("%q passes", text)
-		}
-	}
-}
-
-func TestTOMLLines(t *testing.T) {
-	lines := findKeyLines("a = 1\n# b = 2\n[c]\n  \"d\" = 3\ne.f = { g = 4 }\n[[h]]\ni = [\n  { j = 5 },\n]\n")
-	for name, want := range map[string]int{"a": 1, "c": 3, "c.d": 4, "c.e.f": 5, "c.e.f.g": 5, "h": 6, "h.i": 7,
-		"b": 0} {
-		if lines[name] != want {
-			t.Errorf("%s is in line %d, not %d", name, lines[name], want)
 		}
 	}
 }
@@ -448,14 +438,14 @@ func TestConfigThatIsNestedOrHuge(t *testing.T) {
 		"a long name": "[" + strings.Repeat("a", 500_000) + "]\n" +
 			strings.Join(strings.SplitAfter(many.String(), "\n")[:1000], ""),
 		"keys":         many.String(),
-		"just allowed": deep(parse.MostNestingMarks-1) + " = 1",
+		"just allowed": deep(tomlfile.MaxSettings-1) + " = 1",
 	} {
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
 		_, wrong, err := readConfigFile("config.toml", text)
 		runtime.ReadMemStats(&after)
 		took := after.TotalAlloc - before.TotalAlloc
-		if took > 300<<20 || len(wrong) > 1 || len(wrong) == 0 && err == nil {
+		if took > 32<<20 || len(wrong) > 1 || len(wrong) == 0 && err == nil {
 			t.Errorf("%s: %d MiB, %d problems, %v", name, took>>20, len(wrong), err)
 		}
 	}

@@ -1,58 +1,45 @@
 package nodeconfig
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
 
-	"github.com/BurntSushi/toml"
-
 	"github.com/sealmq/sealmq/broker"
+	"github.com/sealmq/sealmq/internal/sys/tomlfile"
 	"github.com/sealmq/sealmq/manage/fail"
-	"github.com/sealmq/sealmq/manage/parse"
 )
 
 // readConfigFile turns the file into settings. Unknown keys and values of the wrong type are returned in wrong, each
 // with its line. err means that the file is not valid TOML.
 func readConfigFile(file, data string) (found []setting, wrong fail.ConfigErrors, err error) {
-	if err := parse.CheckNesting(data); err != nil {
-		return nil, nil, fail.ConfigErrors{{File: file, Reason: err.Error()}}
+	root, err := tomlfile.Parse(file, []byte(data), tomlfile.MaxSettings)
+	if err != nil {
+		return nil, nil, fail.ConfigErrorsOf(file, err)
 	}
-	var tree map[string]any
-	if _, err := toml.Decode(data, &tree); err != nil {
-		var perr toml.ParseError
-		if errors.As(err, &perr) {
-			return nil, nil, fail.ConfigErrors{{File: file, Line: perr.Position.Line, Reason: perr.Message}}
-		}
-		return nil, nil, fail.ConfigErrors{{File: file, Reason: err.Error()}}
-	}
-	lines := findKeyLines(data)
-	var walk func(prefix string, table map[string]any)
-	walk = func(prefix string, table map[string]any) {
-		for name, v := range table {
-			name = prefix + name
-			k, known := Lookup(name)
-			inner, isTable := v.(map[string]any)
-			switch {
+	var walk func(prefix string, table *tomlfile.Value)
+	walk = func(prefix string, table *tomlfile.Value) {
+		for _, v := range table.Items {
+			name := prefix + v.Key
+			switch k, known := Lookup(name); {
 			case known:
 				text, err := settingText(k, v)
 				if err != nil {
-					wrong = append(wrong, fail.ConfigProblem{File: file, Line: lines[name], Key: name,
-						Reason: err.Error()})
+					wrong = append(wrong, fail.ConfigProblem{File: file, Line: v.Line, Key: name, Reason: err.Error()})
 					continue
 				}
-				found = append(found, setting{key: k, text: text, origin: "file", line: lines[name]})
-			case isTable && isSection(name):
-				walk(name+".", inner)
+				found = append(found, setting{key: k, text: text, origin: "file", line: v.Line})
+			case v.Kind == tomlfile.Table && isSection(name):
+				walk(name+".", v)
 			default:
-				wrong = append(wrong, fail.ConfigProblem{File: file, Line: lines[name], Key: name,
+				name = fmt.Sprintf("%.100s", name)
+				wrong = append(wrong, fail.ConfigProblem{File: file, Line: v.Line, Key: name,
 					Reason: explainUnknownKey(name)})
 			}
 		}
 	}
-	walk("", tree)
+	walk("", root)
 	return found, wrong, nil
 }
 
@@ -76,29 +63,20 @@ func explainUnknownKey(name string) string {
 
 // settingText turns a value of the file into text, as flags and variables have it. It refuses a value of another type
 // than the key's.
-func settingText(k Key, v any) (string, error) {
-	switch v := v.(type) {
-	case string:
-		if k.Kind != KindCount && k.Kind != KindSwitch && k.Kind != KindMembers {
-			return v, nil
-		}
-	case int64:
-		if k.Kind == KindCount {
-			return strconv.FormatInt(v, 10), nil
-		}
-	case bool:
-		if k.Kind == KindSwitch {
-			return strconv.FormatBool(v), nil
-		}
-	case []any, []map[string]any:
-		if k.Kind == KindMembers {
-			return membersText(v)
-		}
-		if list, ok := v.([]any); ok && k.Kind == KindRanges {
-			return listText(list, rangesExample)
-		} else if ok && k.Kind == KindPatterns {
-			return listText(list, patternsExample)
-		}
+func settingText(k Key, v *tomlfile.Value) (string, error) {
+	n, isInteger := v.Int()
+	switch isList := v.Kind == tomlfile.List; {
+	case v.Kind == tomlfile.String && k.Kind != KindCount && k.Kind != KindSwitch && k.Kind != KindMembers,
+		v.Kind == tomlfile.Bool && k.Kind == KindSwitch:
+		return v.Text, nil
+	case isInteger && k.Kind == KindCount:
+		return strconv.FormatInt(n, 10), nil
+	case isList && k.Kind == KindMembers:
+		return membersText(v.Items)
+	case isList && k.Kind == KindRanges:
+		return listText(v.Items, rangesExample)
+	case isList && k.Kind == KindPatterns:
+		return listText(v.Items, patternsExample)
 	}
 	want := "a string in quotes"
 	switch k.Kind {
@@ -121,10 +99,10 @@ const rangesExample = `a list like ["10.2.0.0/16", "2001:db8::/32"]`
 const patternsExample = `a list like ["billing.orders", "jobs.>"]`
 
 // listText joins a TOML list of strings with commas, as flags and variables have it. Its error quotes the example.
-func listText(list []any, example string) (string, error) {
+func listText(list []*tomlfile.Value, example string) (string, error) {
 	items := make([]string, len(list))
 	for i, item := range list {
-		if items[i], _ = item.(string); items[i] == "" {
+		if items[i], _ = item.AsText(); items[i] == "" {
 			return "", fmt.Errorf("must be %s", example)
 		}
 	}
@@ -132,29 +110,18 @@ func listText(list []any, example string) (string, error) {
 }
 
 // membersText turns the TOML list of cluster.members into the text that parseMembers reads.
-func membersText(v any) (string, error) {
-	var tables []map[string]any
-	switch v := v.(type) {
-	case []map[string]any:
-		tables = v
-	case []any:
-		for _, item := range v {
-			t, ok := item.(map[string]any)
-			if !ok {
-				return "", fmt.Errorf("member %d is not a table", len(tables)+1)
-			}
-			tables = append(tables, t)
-		}
-	}
+func membersText(tables []*tomlfile.Value) (string, error) {
 	parts := make([]string, len(tables))
 	for i, t := range tables {
+		if t.Kind != tomlfile.Table {
+			return "", fmt.Errorf("member %d is not a table", i+1)
+		}
 		field := map[string]string{}
-		for name, v := range t {
-			text, ok := v.(string)
-			if !ok || (name != "node" && name != "peer" && name != "client") {
-				return "", fmt.Errorf("member %d: %s: a member has node, peer and client, each a string", i+1, name)
+		for _, v := range t.Items {
+			if v.Kind != tomlfile.String || (v.Key != "node" && v.Key != "peer" && v.Key != "client") {
+				return "", fmt.Errorf("member %d: %s: a member has node, peer and client, each a string", i+1, v.Key)
 			}
-			field[name] = text
+			field[v.Key] = v.Text
 		}
 		parts[i] = fmt.Sprintf("%s=%s/%s", field["node"], field["peer"], field["client"])
 	}
@@ -191,60 +158,4 @@ func parseMembers(text string) ([]broker.Member, error) {
 		members = append(members, broker.Member{Node: node, Peer: peer, Client: client})
 	}
 	return members, nil
-}
-
-// findKeyLines returns the line of every key and table of a TOML file, by its dotted name. The TOML library says where
-// a file does not parse, but not where a valid key is. findKeyLines looks only at the start of each line, where a
-// configuration has its keys. Members of an inline list have no line but that of their list.
-func findKeyLines(data string) map[string]int {
-	lines := map[string]int{}
-	note := func(name string, line int) {
-		if _, seen := lines[name]; !seen {
-			lines[name] = line
-		}
-	}
-	prefix, number := "", 0
-	for line := range strings.Lines(data) {
-		number++
-		line = strings.TrimSpace(line)
-		if header, ok := strings.CutPrefix(line, "["); ok {
-			header, _, ok = strings.Cut(strings.TrimPrefix(header, "["), "]")
-			if ok && !strings.ContainsAny(header, "{=") {
-				name := normaliseKey(header)
-				note(name, number)
-				prefix = name + "."
-			}
-			continue
-		}
-		left, right, ok := strings.Cut(line, "=")
-		if !ok || line == "" || strings.ContainsAny(line[:1], "#{]") {
-			continue
-		}
-		name := prefix + normaliseKey(left)
-		note(name, number)
-		noteInlineKeys(note, name, right, number)
-	}
-	return lines
-}
-
-// noteInlineKeys finds the keys of an inline table: key = { a = 1, b = 2 }.
-func noteInlineKeys(note func(string, int), name, value string, number int) {
-	value = strings.TrimSpace(value)
-	if !strings.HasPrefix(value, "{") {
-		return
-	}
-	for part := range strings.SplitSeq(strings.Trim(value, "{} "), ",") {
-		if left, _, ok := strings.Cut(part, "="); ok {
-			note(name+"."+normaliseKey(left), number)
-		}
-	}
-}
-
-// normaliseKey removes spaces and quotes from a key.
-func normaliseKey(text string) string {
-	parts := strings.Split(text, ".")
-	for i, p := range parts {
-		parts[i] = strings.Trim(strings.TrimSpace(p), `"'`)
-	}
-	return strings.Join(parts, ".")
 }

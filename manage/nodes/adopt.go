@@ -5,7 +5,6 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/sealmq/sealmq/internal/bom"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/bundle"
 	"github.com/sealmq/sealmq/manage/ca"
@@ -61,5 +60,5 @@ func adoptNode(caDir string, n *ca.NodeFiles) error {
 	if err != nil {
 		return err
 	}
-	return bundle.AdoptNode(caDir, n, string(bom.Trim(config)), nodeconfig.RootKeyKind(file))
+	return bundle.AdoptNode(caDir, n, string(config), nodeconfig.RootKeyKind(file))
 }

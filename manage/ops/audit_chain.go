@@ -32,7 +32,7 @@ func (h *AuditHead) String() string {
 }
 
 func (h *AuditHead) Set(text string) (err error) {
-	text = strings.Trim(text, "\ufeff \t\r\n")
+	text = strings.TrimSpace(text)
 	number, hash, _ := strings.Cut(text, ":")
 	h.number, err = strconv.ParseUint(number, 10, 64)
 	if text != "0" && (err != nil || h.number == 0 || !fillFromHex(h.hash[:], hash)) {
@@ -69,7 +69,7 @@ func (all *AuditHeads) String() string {
 
 func (all *AuditHeads) Set(text string) error {
 	*all = AuditHeads{}
-	for one := range strings.SplitSeq(strings.Trim(text, "\ufeff \t\r\n"), ",") {
+	for one := range strings.SplitSeq(strings.TrimSpace(text), ",") {
 		var group uint64
 		var head AuditHead
 		if number, rest, ok := strings.Cut(one, "/"); ok {

@@ -12,12 +12,10 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/transform"
-
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/audit"
 	"github.com/sealmq/sealmq/internal/sys/sink"
+	"github.com/sealmq/sealmq/internal/sys/textfile"
 	"github.com/sealmq/sealmq/manage/api"
 )
 
@@ -89,9 +87,10 @@ func (v *AuditVerifier) checkSavedHeads() error {
 
 // VerifyExport checks an export file, or several exports concatenated in order.
 func (v *AuditVerifier) VerifyExport(file io.Reader) error {
-	lines := bufio.NewScanner(transform.NewReader(file, unicode.BOMOverride(transform.Nop)))
+	lines := bufio.NewScanner(textfile.NewReader(file))
 	for n := 1; lines.Scan(); n++ {
-		if line := bytes.Trim(lines.Bytes(), "\ufeff \t\r"); len(line) > 0 {
+		line, _ := textfile.CutMark(lines.Bytes()) // Each of several exports may have one.
+		if line = bytes.Trim(line, " \t\r"); len(line) > 0 {
 			if err := v.verifyLine(n, line); err != nil {
 				return err
 			}

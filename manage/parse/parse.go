@@ -5,7 +5,6 @@ package parse
 import (
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"math/big"
 	"os"
@@ -16,6 +15,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/sys/textfile"
 	"github.com/sealmq/sealmq/manage/fail"
 )
 
@@ -95,19 +95,10 @@ func CheckLease(d time.Duration) error {
 	return nil
 }
 
-// SmallFile returns the contents of a file, or an error if the file is larger than 1 MiB.
+// SmallFile returns the text of a file of up to [textfile.MaxBytes]. A file with other content is an error of usage.
 func SmallFile(path string) ([]byte, error) {
-	const limit = 1 << 20
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	b, err := io.ReadAll(io.LimitReader(f, limit+1))
-	if len(b) > limit {
-		return nil, fail.Usage("the file is larger than 1 MiB: is it the right one?")
-	}
-	return b, err
+	text, err := textfile.ReadFile(path, textfile.MaxBytes)
+	return text, fail.OfText(err)
 }
 
 // OpenRegular opens a file, but not a device, which may never end, or a FIFO, which may never open.

@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"strings"
 	"time"
+
+	"github.com/sealmq/sealmq/internal/sys/textfile"
 )
 
 // timeLayouts are the forms of a time without its zone. Seconds may have a fraction.
@@ -108,11 +110,24 @@ func localZone() (*time.Location, error) {
 	name = strings.TrimPrefix(name, ":")
 	zone, err := time.LoadLocation(name)
 	if filepath.IsAbs(name) {
-		data, _ := SmallFile(name) // a file that cannot be read is no zone either
-		zone, err = time.LoadLocationFromTZData(name, data)
+		zone, err = readZone(name)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("unknown time zone TZ=%q", name)
 	}
 	return zone, nil
+}
+
+// readZone reads the binary file of a time zone.
+func readZone(path string) (*time.Location, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	data, err := textfile.ReadBytes(path, f, textfile.MaxBytes)
+	if err != nil {
+		return nil, err
+	}
+	return time.LoadLocationFromTZData(path, data)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/shell"
+	"github.com/sealmq/sealmq/internal/sys/textfile"
 	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/tree"
@@ -73,7 +74,7 @@ func NewIssuer(i Issuer) (paths []string, err error) {
 	if err := i.checkAuthority(); err != nil {
 		return nil, err
 	}
-	trusted, err := os.ReadFile(pki.CertFile(i.CA, pki.Client))
+	trusted, err := textfile.ReadFile(pki.CertFile(i.CA, pki.Client), textfile.MaxBytes)
 	if err != nil {
 		return nil, ca.NoAuthority(i.CA, pki.Service, err)
 	}

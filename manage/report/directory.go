@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -16,7 +15,9 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/internal/sys/durable"
+	"github.com/sealmq/sealmq/internal/sys/textfile"
 	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/manage/parse"
 )
 
 // Directory is the path of a directory of reports. Each report has its time in its name, and none is ever replaced.
@@ -59,14 +60,14 @@ func (d Directory) Newest() (path string, _ error) {
 	return path, nil
 }
 
-// readFile returns at most the first mostBytes of a file.
+// readFile returns the bytes of a report's file. They are not decoded, because the audit log has their hash.
 func readFile(path string) ([]byte, error) {
-	file, err := os.Open(path)
+	file, _, err := parse.OpenRegular(path)
 	if err != nil {
 		return nil, err
 	}
 	defer file.Close()
-	return io.ReadAll(io.LimitReader(file, mostBytes))
+	return textfile.ReadBytes(path, file, mostBytes)
 }
 
 // Find loads the report that either of its files names, or the newest one of a directory.

@@ -7,9 +7,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"io"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"github.com/sealmq/sealmq/client"
@@ -17,6 +15,7 @@ import (
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/destination"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/internal/sys/textfile"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/doctor"
@@ -160,7 +159,6 @@ func (k *KitWriter) chooseStoreCA(address string) ([]byte, error) {
 
 // readStoreCA returns the certificates in the file of --store-ca or else of the destination's ca=, if there is one.
 func readStoreCA(flag, address string) (text []byte, err error) {
-	const most = 1 << 20
 	path := cmp.Or(flag, destination.CAFile(address))
 	if path == "" {
 		return nil, nil
@@ -171,10 +169,9 @@ func readStoreCA(flag, address string) (text []byte, err error) {
 	f, _, err := parse.OpenRegular(path)
 	if err == nil {
 		defer f.Close()
-		text, err = io.ReadAll(io.LimitReader(f, most+1))
+		text, err = textfile.Read(path, f, textfile.MaxBytes)
 	}
-	text = []byte(strings.TrimPrefix(string(text), "\ufeff"))
-	if err == nil && (len(text) > most || !x509.NewCertPool().AppendCertsFromPEM(text)) {
+	if err == nil && !x509.NewCertPool().AppendCertsFromPEM(text) {
 		err = errors.New("is not a PEM certificate file")
 	}
 	if err != nil {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"path/filepath"
 	"slices"
@@ -14,10 +13,10 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/backup"
-	"github.com/sealmq/sealmq/internal/bom"
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/durable"
+	"github.com/sealmq/sealmq/internal/sys/textfile"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/doctor"
@@ -55,9 +54,9 @@ func (e Env) readWebKey(ca string) string {
 	var raw []byte
 	if err == nil {
 		defer f.Close()
-		raw, err = io.ReadAll(io.LimitReader(f, 1<<10))
+		raw, err = textfile.Read(path, f, textfile.MaxBytes)
 	}
-	text := strings.TrimSpace(string(bom.Trim(raw)))
+	text := strings.TrimSpace(string(raw))
 	if err == nil {
 		err = e.WebKeys.Check(text)
 	}

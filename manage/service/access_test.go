@@ -89,13 +89,13 @@ func TestAccessFileErrorsNameTheirLine(t *testing.T) {
 		head + "grants = [\n{ on = 'a', actions = 'read' }]":   `:4: unknown action "read"`,
 		head + "grants = [{on='a', actions='ack', rate='1'}]":  ":3: only a grant that includes send",
 		head + "grants = [{on='a', actions='send', rate='0'}]": `:3: "0" must be a rate`,
-		head + "# b\rowns = ['a']":                             ":3: a carriage return",
+		head + "# b\rowns = ['a']":                             ":3: this is not TOML",
 		head + "# caf\xe9":                                     ":3: this is not UTF-8",
-		head + "a = " + strings.Repeat("{a=", 1e5):             ":3: this is nested too deeply",
-		head + strings.Repeat("a.", 1e5) + "a = 1":             ":3: this is nested too deeply",
+		head + "a = " + strings.Repeat("{a=", 1e5):             ":3: this is not TOML",
+		head + strings.Repeat("a.", 1e5) + "a = 1":             `:3: unknown key "a"`,
 		"service = 1":                                          ":1: each service needs a table",
 
-		head + "sends = ['a']\ngrants = [{on='a', actions='send', rate='1'}]":          ":3: a has send on a twice",
+		head + "sends = ['a']\ngrants = [{on='a', actions='send', rate='1'}]":          ":4: a has send on a twice",
 		head + "[[service.a.grants]]\non = 'B'\nactions = 'ack'\n[[service.a.grants]]": `:4: "B" is neither`,
 	} {
 		if _, err := readAccess(t, text); err == nil || !strings.Contains(err.Error(), "access.toml"+want) {

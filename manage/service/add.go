@@ -13,7 +13,7 @@ import (
 	"github.com/sealmq/sealmq/internal/credentials"
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
-	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/internal/sys/textfile"
 	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/ops"
@@ -326,7 +326,8 @@ func (a *addition) issueAndGrant(ctx context.Context, keys publicKeys, certifica
 	if err := setAddresses(ctx, parts, *cluster, a.Address, a.Client); err != nil {
 		return err
 	}
-	if parts[credentials.CA], err = files.ReadFile(pki.CertFile(a.CA, pki.Client)); err != nil {
+	parts[credentials.CA], err = textfile.ReadFile(pki.CertFile(a.CA, pki.Client), textfile.MaxBytes)
+	if err != nil {
 		return err
 	}
 	a.file.setCertificate(certificate)

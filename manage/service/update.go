@@ -14,7 +14,7 @@ import (
 	"github.com/sealmq/sealmq/internal/lineage"
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
-	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/internal/sys/textfile"
 	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/rekey"
@@ -250,7 +250,8 @@ func (u Update) saveWithIssued(ctx context.Context, caDir string, issued *ca.Cer
 	if err := u.acceptCertificate(issued.Certificate); err != nil {
 		return err
 	}
-	if u.Parts[credentials.CA], err = files.ReadFile(pki.CertFile(caDir, pki.Client)); err != nil {
+	u.Parts[credentials.CA], err = textfile.ReadFile(pki.CertFile(caDir, pki.Client), textfile.MaxBytes)
+	if err != nil {
 		return err
 	}
 	return u.updateAddressesAndSave(ctx, c)

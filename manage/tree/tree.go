@@ -24,6 +24,7 @@ import (
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/internal/sys/textfile"
 )
 
 // CADir returns the directory that contains a tree's CAs.
@@ -36,7 +37,7 @@ func TrustFile(dir string, kind pki.Kind) string { return filepath.Join(dir, str
 // WriteTrustFiles writes the [TrustFile] of the client CA and the operator CA.
 func WriteTrustFiles(dir string) error {
 	for _, kind := range []pki.Kind{pki.Client, pki.Operator} {
-		trusted, err := files.ReadFile(pki.CertFile(CADir(dir), kind))
+		trusted, err := textfile.ReadFile(pki.CertFile(CADir(dir), kind), textfile.MaxBytes)
 		if err != nil {
 			return err
 		}

@@ -12,7 +12,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sealmq/sealmq/internal/bom"
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/parse"
@@ -161,7 +160,7 @@ func readRoots(path string) (*x509.CertPool, error) {
 		return nil, fail.Usage("--push-ca %s: %s", path, fail.FileReason(err))
 	}
 	roots := x509.NewCertPool()
-	if !roots.AppendCertsFromPEM(bom.Trim(pem)) {
+	if !roots.AppendCertsFromPEM(pem) {
 		return nil, fail.Usage("--push-ca %s: the file contains no certificate in PEM format", path)
 	}
 	return roots, nil

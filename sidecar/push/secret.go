@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/internal/atrest"
-	"github.com/sealmq/sealmq/internal/bom"
 	"github.com/sealmq/sealmq/internal/credentials"
 	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/internal/sys/durable"
@@ -76,7 +75,7 @@ func (f *secretFile) read() error {
 	if err != nil {
 		return err
 	}
-	keys, err := parseSecrets(string(bom.Trim(text)))
+	keys, err := parseSecrets(string(text))
 	if err == nil {
 		f.keys.Store(&keys)
 	}

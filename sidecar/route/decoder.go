@@ -11,13 +11,20 @@ import (
 	"strings"
 	"unicode/utf16"
 	"unicode/utf8"
+
+	"github.com/sealmq/sealmq/internal/sys/textfile"
 )
 
 // Decode parses a JSON document and checks it against t. The result does not refer to data.
 //
 // Decode reads the document once, and stops at the first byte that t does not allow. It is stricter than encoding/json:
 // it refuses unknown and repeated members, names in another case, null, and text that is not valid Unicode.
+// It ignores a byte order mark, as RFC 8259 allows.
 func Decode(t *Type, data []byte) (*Value, *Problem) {
+	data, isUTF16 := textfile.CutMark(data)
+	if isUTF16 {
+		return nil, BadRequest("Save the file as UTF-8.", "the body is UTF-16, but JSON must be UTF-8")
+	}
 	d := decoder{data: data}
 	v, f := d.value(t)
 	if d.peek(); f == nil && d.at < len(data) {

@@ -79,7 +79,7 @@ var invalidOrders = map[string]string{
 	``:                            "the body is not valid JSON: it ends after 0 bytes, before a value",
 	`[]`:                          "the body must be an object",
 	`{note:1}`:                    "the body is not valid JSON: expected a name in double quotes at byte 2",
-	"\ufeff{}":                    "expected a value at byte 1",
+	"\xff\xfe{\x00}\x00":          "is UTF-16",
 	`{} {}`:                       "expected the end of the document at byte 4",
 	"{}\x00":                      "expected the end of the document",
 	`{"paid":true,}`:              "expected a name",
@@ -119,6 +119,12 @@ var invalidOrders = map[string]string{
 	"{\"parts\":[{\"data\":\"YWJj\n\n\n\n\"}]}": "instead of a control character",
 }
 
+func TestByteOrderMarkIsIgnored(t *testing.T) {
+	if _, p := Decode(orderType, []byte("\ufeff{}")); p != nil {
+		t.Error(p)
+	}
+}
+
 func TestDecode(t *testing.T) {
 	for _, text := range validOrders {
 		if _, p := Decode(orderType, []byte(text)); p != nil {
@@ -145,7 +151,7 @@ func FuzzDecode(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
 		want := emptyOrder()
-		allowed := json.Unmarshal(data, &want) == nil && want.withinLimits()
+		allowed := json.Unmarshal(bytes.TrimPrefix(data, []byte("\ufeff")), &want) == nil && want.withinLimits()
 		scratch := bytes.Clone(data)
 		v, p := Decode(orderType, scratch)
 		clear(scratch)

@@ -8,7 +8,6 @@ import (
 	"crypto/subtle"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"log/slog"
 	"os"
@@ -20,6 +19,7 @@ import (
 
 	"github.com/sealmq/sealmq/internal/credentials"
 	"github.com/sealmq/sealmq/internal/sys/durable"
+	"github.com/sealmq/sealmq/internal/sys/textfile"
 )
 
 const (
@@ -94,12 +94,7 @@ func read(path string) ([]string, error) {
 	case durable.Exposed(path, info):
 		return nil, fmt.Errorf("other users can access the token file %s: %s", path, durable.HowToProtect(path, 0o600))
 	}
-	file, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer file.Close()
-	text, err := io.ReadAll(io.LimitReader(file, 4*maxTokens*MaxLength))
+	text, err := textfile.ReadFile(path, textfile.MaxBytes)
 	if err != nil {
 		return nil, err
 	}
@@ -113,7 +108,8 @@ func read(path string) ([]string, error) {
 
 // Parse returns the tokens in the text of a file or a variable. ok is false unless there are one or two valid ones.
 func Parse(text string) (tokens []string, ok bool) {
-	for line := range strings.Lines(strings.TrimPrefix(text, "\ufeff")) {
+	decoded, _ := textfile.Decode("", []byte(text)) // A variable has often been filled from a file.
+	for line := range strings.Lines(string(decoded)) {
 		if line = strings.TrimSpace(line); line != "" {
 			tokens = append(tokens, line)
 		}

@@ -145,7 +145,7 @@ var arrows = map[string][]string{
 		"internal/atrest", "internal/sys/throttle", "manage/api", "manage/parse", "sidecar/backend",
 	},
 	"sidecar/rest":            {"manage/ops", "sidecar/backend", "sidecar/route", "sidecar/token"},
-	"sidecar/route":           {},
+	"sidecar/route":           {"internal/sys/textfile"},
 	"sidecar/route/routetest": {}, // only tests import it
 	"sidecar/sidecartest": { // only tests import it
 		"client/clienttest", "sidecar", "sidecar/route/routetest",
@@ -242,19 +242,18 @@ var arrows = map[string][]string{
 		"client/internal/keystore", "client/internal/pinstore", "client/internal/settinglist",
 		"client/internal/transport",
 	},
-	"client/internal/minitoml": {},
-	"client/internal/names":    {"client/internal/pinstore"},
-	"client/internal/pace":     {},
+	"client/internal/names": {"client/internal/pinstore"},
+	"client/internal/pace":  {},
 	"client/internal/pinstore": {
-		"client/internal/minitoml", "client/internal/store", "envelope", "internal/credentials", "internal/org",
+		"client/internal/store", "envelope", "internal/credentials", "internal/org", "internal/sys/tomlfile",
 	},
 	"client/internal/settinglist": {"client/internal/errs"},
 	"client/internal/store": {
 		"client/internal/errs", "client/internal/pace", "internal/sys/beat", "internal/sys/durable",
-		"internal/sys/filelock",
+		"internal/sys/filelock", "internal/sys/textfile",
 	},
 	"client/internal/transport": {
-		"client/internal/store", "internal/bom", "internal/org", "internal/rig", "internal/roundtrip",
+		"client/internal/store", "internal/org", "internal/rig", "internal/roundtrip",
 		"internal/sys/network",
 	},
 	"client/otelsealmq": {"client"},
@@ -321,22 +320,21 @@ var arrows = map[string][]string{
 	"wire":                   {"internal/codec", "internal/schema"},
 	"wire/internal/codecgen": {},
 
-	"envelope": {"internal/lineage", "internal/schema"},
+	"envelope": {"internal/lineage", "internal/schema", "internal/sys/passphrase"},
 
 	"internal/advice": {"internal/sys/shell", "wire"},
-	"internal/atrest": {"internal/codec", "internal/sys/durable", "internal/sys/external"},
+	"internal/atrest": {"internal/codec", "internal/sys/external", "internal/sys/passphrase"},
 	"internal/audit":  {"internal/codec"},
 	"internal/backup": {
 		"internal/atrest", "internal/backup/destination", "internal/backup/exactness", "internal/backup/position",
 		"internal/sys/process",
 	},
-	"internal/backup/destination":        {"internal/sys/durable", "internal/sys/network"},
+	"internal/backup/destination":        {"internal/sys/durable", "internal/sys/network", "internal/sys/textfile"},
 	"internal/backup/destination/s3test": {}, // only tests import it
 	"internal/backup/exactness":          {},
 	"internal/backup/position":           {},
-	"internal/bom":                       {},
 	"internal/codec":                     {},
-	"internal/credentials":               {"internal/codec", "internal/sys/durable"},
+	"internal/credentials":               {"internal/codec", "internal/sys/durable", "internal/sys/textfile"},
 	"internal/export":                    {"envelope", "wire"},
 	"internal/human":                     {},
 	"internal/lineage":                   {"internal/codec"},
@@ -344,7 +342,7 @@ var arrows = map[string][]string{
 	"internal/metadata":                  {},
 	"internal/nodeerr":                   {},
 	"internal/org":                       {"wire"},
-	"internal/pki":                       {"internal/bom", "internal/signing", "internal/sys/durable"},
+	"internal/pki":                       {"internal/signing", "internal/sys/durable", "internal/sys/textfile"},
 	"internal/signing":                   {"internal/codec", "internal/sys/external"},
 	"internal/release":                   {},
 	"internal/rig":                       {},
@@ -358,12 +356,15 @@ var arrows = map[string][]string{
 	"internal/sys/files":                 {},
 	"internal/sys/ingress":               {"internal/sys/share"},
 	"internal/sys/network":               {},
+	"internal/sys/passphrase":            {"internal/sys/durable", "internal/sys/textfile"},
 	"internal/sys/prefetch":              {},
 	"internal/sys/process":               {},
 	"internal/sys/share":                 {},
 	"internal/sys/shell":                 {},
 	"internal/sys/sink":                  {"internal/sys/durable"},
+	"internal/sys/textfile":              {"internal/sys/files"},
 	"internal/sys/throttle":              {},
+	"internal/sys/tomlfile":              {"internal/sys/textfile"},
 	"internal/tracecontext":              {"envelope"},
 }
 
@@ -434,6 +435,8 @@ var owners = []struct {
 	{"github.com/minio/minio-go", []string{"internal/backup/destination"}},
 	// Cobra and pflag: documents, operations and the node configuration do not depend on a command line.
 	{"github.com/spf13", append([]string{"cmd/sealmq", "cmd/internal/cli"}, arrows["cmd/sealmq"]...)},
+	{"golang.org/x/text/encoding", []string{"internal/sys/textfile"}},
+	{"github.com/pelletier/go-toml", []string{"internal/sys/tomlfile", "web/webconfig"}},
 	{"filippo.io/age", []string{"internal/backup"}},
 	{"github.com/getkin/kin-openapi", []string{"sidecar/route/routetest"}},
 }
@@ -442,7 +445,10 @@ var owners = []struct {
 var impure = []string{"time", "math/rand", "math/rand/v2", "crypto/rand", "net", "os", "log", "log/slog", "runtime"}
 
 // light lists the only modules that a program needs when it imports the client.
-var light = []string{"golang.org/x/crypto", "golang.org/x/sys", "github.com/klauspost/compress"}
+var light = []string{
+	"golang.org/x/crypto", "golang.org/x/sys", "golang.org/x/text", "github.com/klauspost/compress",
+	"github.com/pelletier/go-toml/v2",
+}
 
 func TestImportDirection(t *testing.T) {
 	all := goList(t, false, module+"/...")

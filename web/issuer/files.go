@@ -6,7 +6,6 @@ import (
 	"path/filepath"
 
 	"github.com/sealmq/sealmq/client"
-	"github.com/sealmq/sealmq/internal/bom"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/manage/parse"
 )
@@ -60,7 +59,7 @@ func readLink(contextFile string) (*link, error) {
 		return nil, fmt.Errorf("%s: ca: %w", contextFile, err)
 	}
 	roots := x509.NewCertPool()
-	if !roots.AppendCertsFromPEM(bom.Trim(ca)) {
+	if !roots.AppendCertsFromPEM(ca) {
 		return nil, fmt.Errorf("%s contains no PEM certificate", c.CAFile())
 	}
 	return &link{context: c, ca: ca, roots: roots, nodes: c.Nodes}, nil

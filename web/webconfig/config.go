@@ -9,13 +9,15 @@ import (
 	"net/netip"
 	"net/url"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
 
-	"github.com/BurntSushi/toml"
+	"github.com/pelletier/go-toml/v2"
 
 	"github.com/sealmq/sealmq/internal/login"
-	"github.com/sealmq/sealmq/manage/parse"
+	"github.com/sealmq/sealmq/internal/sys/textfile"
+	"github.com/sealmq/sealmq/internal/sys/tomlfile"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -35,26 +37,40 @@ type Config struct {
 	Firewall
 
 	dir     string
-	unknown []toml.Key
 	site    *url.URL
 	methods wire.SignInMethods
+
+	unknown             *tomlfile.Value // the first key that is no setting
+	isUnknownInProvider bool
 }
 
 // Parse decodes the text of the web.toml at path. It fails only if the text is no such file at all: [Config.Check]
 // judges the settings. The paths in the result do not depend on the file's directory.
 func Parse(path string, text []byte) (*Config, error) {
-	if err := parse.CheckNesting(string(text)); err != nil {
-		return nil, fmt.Errorf("the file %w", err)
-	}
-	c := &Config{Context: "context.toml", KeyFile: "web.key", dir: filepath.Dir(path)}
-	meta, err := toml.Decode(string(text), c)
+	text, err := textfile.Decode("", text)
 	if err != nil {
 		return nil, err
 	}
-	if !meta.IsDefined("url") {
+	root, err := tomlfile.Parse("", text, tomlfile.MaxSettings) // The limit keeps the decoder quick.
+	if err != nil {
+		return nil, err
+	}
+	c := &Config{Context: "context.toml", KeyFile: "web.key", dir: filepath.Dir(path)}
+	if err := toml.Unmarshal(text, c); err != nil {
+		if wrong, is := errors.AsType[*toml.DecodeError](err); is {
+			line, _ := wrong.Position()
+			err = fmt.Errorf("line %d: the value has the wrong type for its setting", line)
+		}
+		return nil, err
+	}
+	if c.URL == "" {
 		return nil, errors.New(`url is missing. It must look like "https://mq.example.com"`)
 	}
-	c.unknown = meta.Undecoded()
+	c.unknown = findUnknown[Config](root)
+	if provider := root.Get("provider"); provider != nil && c.unknown == nil {
+		c.unknown = findUnknown[Provider](provider)
+		c.isUnknownInProvider = c.unknown != nil
+	}
 	paths := []*string{&c.TLSCert, &c.TLSKey, &c.Context, &c.KeyFile}
 	if c.Provider != nil {
 		paths = append(paths, &c.Provider.ClientSecretFile)
@@ -65,6 +81,18 @@ func Parse(path string, text []byte) (*Config, error) {
 		}
 	}
 	return c, nil
+}
+
+// findUnknown returns the first key of a table that the struct T lacks, or nil. Like the decoder, it ignores case.
+func findUnknown[T any](table *tomlfile.Value) *tomlfile.Value {
+	fields := reflect.VisibleFields(reflect.TypeFor[T]())
+	for _, v := range table.Items {
+		isItsField := func(f reflect.StructField) bool { return strings.EqualFold(f.Tag.Get("toml"), v.Key) }
+		if v.Key == "" || !slices.ContainsFunc(fields, isItsField) {
+			return v
+		}
+	}
+	return nil
 }
 
 // Check returns the first wrong setting, and completes the others. It reads no file, so its result is the same on every
@@ -87,15 +115,14 @@ func (c *Config) Site() *url.URL { return c.site }
 func (c *Config) SignInMethods() wire.SignInMethods { return c.methods }
 
 func (c *Config) checkNames() error {
-	if len(c.unknown) == 0 {
+	switch {
+	case c.unknown == nil:
 		return nil
+	case c.isUnknownInProvider:
+		return c.unknown.Fail("there is no setting provider.%.100s. Settings that are not the provider's must stand "+
+			"above [provider]", c.unknown.Key)
 	}
-	name := c.unknown[0]
-	if len(name) > 1 && name[0] == "provider" {
-		return fmt.Errorf("there is no setting %.100s. Settings that are not the provider's must stand above "+
-			"[provider]", name)
-	}
-	return fmt.Errorf("there is no setting %.100s", name)
+	return c.unknown.Fail("there is no setting %.100s", c.unknown.Key)
 }
 
 func (c *Config) checkPaths() error {

@@ -9,7 +9,6 @@ import (
 	"os"
 	"slices"
 
-	"github.com/sealmq/sealmq/internal/bom"
 	"github.com/sealmq/sealmq/internal/credentials"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/manage/parse"
@@ -74,7 +73,7 @@ func (c *Config) ReadCertificate() (*tls.Certificate, error) {
 	if err != nil {
 		return nil, err
 	}
-	pair, err := tls.X509KeyPair(bom.Trim(chain), key)
+	pair, err := tls.X509KeyPair(chain, key)
 	if err != nil {
 		return nil, fmt.Errorf("tls_cert and tls_key: %w", err)
 	}
@@ -107,7 +106,7 @@ func (c *Config) readSecret(setting, path string) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", setting, err)
 	}
-	return bytes.TrimSpace(bom.Trim(text)), nil
+	return bytes.TrimSpace(text), nil
 }
 
 // providerSecretSetting names the file of a secret that can be any text.

@@ -9,8 +9,8 @@ import (
 
 	"github.com/sealmq/sealmq/client/internal/names"
 	"github.com/sealmq/sealmq/envelope"
-	"github.com/sealmq/sealmq/internal/bom"
 	"github.com/sealmq/sealmq/internal/credentials"
+	"github.com/sealmq/sealmq/internal/sys/textfile"
 )
 
 // Credentials are one version of a credentials file.
@@ -28,10 +28,16 @@ type Credentials struct {
 // Decode parses the certificates, public keys and organisations in credentials. It opens no identity key.
 func Decode(parts credentials.Files, cluster string) (c *Credentials, err error) {
 	c = &Credentials{Parts: parts, cluster: cluster, Roots: x509.NewCertPool()}
-	if !c.Roots.AppendCertsFromPEM(bom.Trim(parts[credentials.CA])) {
+	text := map[string][]byte{}
+	for _, name := range []string{credentials.CA, credentials.Certificate, credentials.TLSKey} {
+		if text[name], err = textfile.Decode(name, parts[name]); err != nil {
+			return nil, err
+		}
+	}
+	if !c.Roots.AppendCertsFromPEM(text[credentials.CA]) {
 		return nil, errors.New("the credentials contain no CA certificate")
 	}
-	c.Certificate, err = tls.X509KeyPair(bom.Trim(parts[credentials.Certificate]), bom.Trim(parts[credentials.TLSKey]))
+	c.Certificate, err = tls.X509KeyPair(text[credentials.Certificate], text[credentials.TLSKey])
 	if err != nil {
 		return nil, fmt.Errorf("the certificate in the credentials: %w", err)
 	}

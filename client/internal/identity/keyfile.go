@@ -11,6 +11,7 @@ import (
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/credentials"
 	"github.com/sealmq/sealmq/internal/sys/durable"
+	"github.com/sealmq/sealmq/internal/sys/passphrase"
 )
 
 // KeyringDir is the name of the key store in an identity's directory.
@@ -62,19 +63,26 @@ func openKey(path string, b []byte, ask Ask) (*envelope.Identity, error) {
 	if ask == nil {
 		ask = readPassphraseFile
 	}
-	passphrase, err := ask()
+	given, err := ask()
 	if err != nil {
 		return nil, err
 	}
-	defer clear(passphrase)
-	id, err := envelope.ParseSealedIdentity(b, passphrase)
+	defer clear(given)
+	id, err := envelope.ParseSealedIdentity(b, given)
 	if errors.Is(err, envelope.ErrPassphrase) {
-		return nil, fmt.Errorf("identity: %s: %w (the passphrase must match byte for byte, including trailing spaces "+
-			"and the Unicode form of accented letters)", path, err)
+		return nil, fmt.Errorf("identity: %s: %w (%s)", path, err, explainMismatch(given))
 	} else if err != nil {
 		return nil, fmt.Errorf("identity: %s: %w", path, err)
 	}
 	return id, nil
+}
+
+// explainMismatch says why a passphrase may be refused although its user knows it.
+func explainMismatch(given []byte) string {
+	if _, err := passphrase.Line(given); err != nil {
+		return "the given passphrase " + err.Error()
+	}
+	return "a passphrase that was set with release 0.7.0 or older may need its file exactly as it was saved then"
 }
 
 // findKeyBytes returns the bytes of an identity key from a key file, or from any part of a credentials file. It returns

@@ -18,16 +18,12 @@ import (
 	"github.com/sealmq/sealmq/internal/credentials"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/internal/sys/passphrase"
+	"github.com/sealmq/sealmq/internal/sys/textfile"
 )
 
 // PassphraseFile is the environment variable with the path of the passphrase's file.
 const PassphraseFile = "SEALMQ_PASSPHRASE_FILE"
-
-// The lower and upper limits for the length of a passphrase.
-const (
-	passphraseLeast = 12
-	passphraseBytes = 4 << 10
-)
 
 // Ask supplies the passphrase of a key that has one. A nil Ask reads the file that [PassphraseFile] names.
 type Ask = func() ([]byte, error)
@@ -37,17 +33,17 @@ func askOnce(ask Ask) (again Ask, forget func()) {
 	if ask == nil {
 		ask = readPassphraseFile
 	}
-	var passphrase []byte
+	var kept []byte
 	once := sync.OnceValue(func() error {
 		given, err := ask()
-		passphrase = bytes.Clone(given)
+		kept = bytes.Clone(given)
 		return err
 	})
 	again = func() ([]byte, error) {
 		err := once()
-		return bytes.Clone(passphrase), err // Its reader clears it.
+		return bytes.Clone(kept), err // Its reader clears it.
 	}
-	return again, func() { clear(passphrase) }
+	return again, func() { clear(kept) }
 }
 
 // readPassphraseFile reads the file that PassphraseFile names.
@@ -58,36 +54,42 @@ func readPassphraseFile() ([]byte, error) {
 		e.Hint = "Set the environment variable " + PassphraseFile + " to the path of a file with the passphrase"
 		return nil, e
 	}
-	passphrase, err := ReadPassphrase(path)
+	given, err := ReadPassphrase(path)
 	if err != nil {
 		return nil, fmt.Errorf("$%s: %w", PassphraseFile, err)
 	}
-	return passphrase, nil
+	return given, nil
 }
 
-// ReadPassphrase reads a passphrase from a file, without a byte order mark and trailing newlines.
+// ReadPassphrase returns the bytes of a passphrase's file, from which [passphrase.Forms] takes the passphrase.
 func ReadPassphrase(path string) ([]byte, error) {
-	b, _, err := store.ReadSecret(path, passphraseBytes)
+	raw, err := passphrase.ReadFile(path)
 	if failed, is := errors.AsType[*fs.PathError](err); is { // Nothing tells a passphrase from a path.
-		err = &fs.PathError{Op: failed.Op, Path: "its file, whose path is not shown", Err: failed.Err}
+		failed = &fs.PathError{Op: failed.Op, Path: "its file, whose path is not shown", Err: failed.Err}
+		return nil, fmt.Errorf("passphrase: %w", failed)
+	} else if err != nil {
+		return nil, fmt.Errorf("passphrase: %s %w", path, err)
 	}
-	if err != nil {
-		return nil, fmt.Errorf("passphrase: %w", err)
+	if _, isUTF16 := textfile.CutMark(raw); isUTF16 { // Trimming would cut a character in half.
+		return raw, nil
 	}
-	return bytes.TrimRight(bytes.TrimPrefix(b, []byte("\ufeff")), "\r\n"), nil
+	return passphrase.Trim(raw), nil
 }
 
-// CheckPassphrase returns an error if a new passphrase is too short or too long.
-func CheckPassphrase(passphrase []byte) error {
-	if n := len(passphrase); n < passphraseLeast || n > passphraseBytes {
-		return errs.New(errs.CodeBadRequest, nil, "a passphrase must be %d to %d bytes long, not %d",
-			passphraseLeast, passphraseBytes, n)
+// CheckPassphrase returns an error unless keys can be encrypted under exactly these bytes.
+func CheckPassphrase(given []byte) error {
+	err := passphrase.CheckExact(given)
+	if err == nil {
+		return nil
 	}
-	return nil
+	e := errs.New(errs.CodeBadRequest, nil, "the new passphrase %v", err)
+	e.Hint = fmt.Sprintf("Type it at the prompt of sealmq id passphrase, or save it in a new file as one line of "+
+		"UTF-8 with at least %d characters. Do not change a file whose passphrase is in use", passphrase.MinCharacters)
+	return e
 }
 
-// RewriteKeys writes all private keys in an identity's directory again, in the clear if there is no passphrase.
-func RewriteKeys(ctx context.Context, dir string, ask Ask, passphrase []byte) error {
+// RewriteKeys writes all private keys in an identity's directory again, in the clear if the next passphrase is nil.
+func RewriteKeys(ctx context.Context, dir string, ask Ask, next []byte) error {
 	if ctx == nil {
 		return errs.NoContext()
 	}
@@ -98,7 +100,7 @@ func RewriteKeys(ctx context.Context, dir string, ask Ask, passphrase []byte) er
 	if err != nil {
 		return err
 	}
-	former, err := readFormerKeys(dir, present, passphrase)
+	former, err := readFormerKeys(dir, present, next)
 	if err != nil {
 		return err
 	}
@@ -114,31 +116,31 @@ func RewriteKeys(ctx context.Context, dir string, ask Ask, passphrase []byte) er
 	keys.OpenFormerWith(id, known.OpenerFor(id))
 	// Keyrings are sealed to the identity, not under the passphrase. So they open, and this can be done again, wherever
 	// it stops. The identity gets a passphrase last and loses it first: who sees that it has one can count on the rest.
-	if passphrase == nil {
+	if next == nil {
 		if err := rewriteKey(path, id, nil); err != nil {
 			return err
 		}
 	}
-	reseal := func() error { return keys.Reseal(passphrase != nil) }
+	reseal := func() error { return keys.Reseal(next != nil) }
 	if err := store.RetryLocked(ctx, reseal); err != nil {
 		return fmt.Errorf("key store: %w", err)
 	}
 	for path, id := range former {
-		if err := rewriteKey(path, id, passphrase); err != nil {
+		if err := rewriteKey(path, id, next); err != nil {
 			return err
 		}
 	}
-	if passphrase == nil {
+	if next == nil {
 		return nil
 	}
-	return rewriteKey(path, id, passphrase)
+	return rewriteKey(path, id, next)
 }
 
-// rewriteKey replaces the file of an identity key, in the clear if there is no passphrase.
-func rewriteKey(path string, id *envelope.Identity, passphrase []byte) (err error) {
+// rewriteKey replaces the file of an identity key, in the clear if the next passphrase is nil.
+func rewriteKey(path string, id *envelope.Identity, next []byte) (err error) {
 	b := id.Marshal()
-	if passphrase != nil {
-		if b, err = id.MarshalSealed(passphrase); err != nil {
+	if next != nil {
+		if b, err = id.MarshalSealed(next); err != nil {
 			return err
 		}
 	}

@@ -1,15 +1,15 @@
 package names
 
 import (
+	"cmp"
 	"encoding/hex"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/sealmq/sealmq/client/internal/minitoml"
 	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/internal/sys/tomlfile"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -54,44 +54,45 @@ func findScope(all []Scope, name string) (longest *Scope) {
 
 // ParseScopes is the reverse of [FormatScopes]. path names the file in errors.
 func ParseScopes(path string, b []byte) (all []Scope, err error) {
-	tables, err := minitoml.Parse(path, b)
+	root, err := tomlfile.Parse(path, b, tomlfile.MaxSettings)
 	if err == nil {
-		err = tables[0].CheckRoot(scopesVersion)
+		err = root.CheckRoot(scopesVersion, "names")
 	}
 	if err != nil {
 		return nil, err
 	}
-	for _, t := range tables[1:] {
+	tables, err := root.ItemsOf("names")
+	if err != nil {
+		return nil, err
+	}
+	for _, t := range tables {
 		o, err := parseScope(t)
 		if err != nil {
 			return nil, err
 		}
 		all = append(all, o)
 		if err := CheckScopes(all); err != nil {
-			return nil, t.Fail(t.Line, "%v", err)
+			return nil, t.Fail("%v", err)
 		}
 	}
 	return all, nil
 }
 
 // parseScope reads one [names."SCOPE"] table.
-func parseScope(t *minitoml.Table) (o Scope, err error) {
-	if len(t.Path) != 2 || t.Path[0] != "names" {
-		return o, t.Fail(t.Line, `unknown table: only [names."SCOPE"] is allowed`)
-	}
-	text, noKey := t.Text("key")
-	since, noTime := t.Text("since")
-	if err := errors.Join(t.Only("key", "since"), noKey, noTime); err != nil {
+func parseScope(t *tomlfile.Value) (o Scope, err error) {
+	text, noKey := t.TextOf("key")
+	since, noTime := t.TextOf("since")
+	if err := cmp.Or(t.Only("key", "since"), noKey, noTime); err != nil {
 		return o, err
 	}
 	key, err := hex.DecodeString(text)
 	if err != nil || len(key) != len(o.Key) {
-		return o, t.Fail(t.LineOf("key"), "key must be 64 hexadecimal digits")
+		return o, t.Get("key").Fail("key must be 64 hexadecimal digits")
 	}
-	o.Names, o.Key = t.Path[1], [32]byte(key)
+	o.Names, o.Key = t.Key, [32]byte(key)
 	o.Since, err = time.Parse(time.RFC3339, since)
 	if err != nil {
-		return o, t.Fail(t.LineOf("since"), "since must be a time such as 2027-01-31T18:00:00Z")
+		return o, t.Get("since").Fail("since must be a time such as 2027-01-31T18:00:00Z")
 	}
 	return o, nil
 }
@@ -101,7 +102,7 @@ func FormatScopes(all []Scope) []byte {
 	b := []byte("# The organisations that sign some names. Change this with: sealmq trust org\n")
 	b = fmt.Appendf(b, "version = %d\n", scopesVersion)
 	for _, o := range all {
-		b = fmt.Appendf(b, "\n[names.%s]\nkey = \"%x\"\nsince = %q\n", minitoml.Quote(o.Names), o.Key,
+		b = fmt.Appendf(b, "\n[names.%s]\nkey = \"%x\"\nsince = %q\n", tomlfile.Quote(o.Names), o.Key,
 			o.Since.UTC().Format(time.RFC3339Nano))
 	}
 	return b

@@ -2,6 +2,7 @@ package pinstore
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -12,18 +13,22 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sealmq/sealmq/client/internal/minitoml"
 	"github.com/sealmq/sealmq/client/internal/store"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/codec"
 	"github.com/sealmq/sealmq/internal/lineage"
+	"github.com/sealmq/sealmq/internal/sys/tomlfile"
 )
 
-// pinsVersion is the version of pins.toml.
-const pinsVersion = 1
+// The version and the limits of pins.toml.
+const (
+	pinsVersion = 1
+	pinsBytes   = 16 << 20
+	pinsValues  = pinsBytes / 8 // more than a valid file can have
+)
 
 func readPins(path string) (pinned, os.FileInfo, error) {
-	b, info, err := store.ReadSecret(path, minitoml.MaxBytes)
+	b, info, err := store.ReadSecret(path, pinsBytes)
 	if errors.Is(err, os.ErrNotExist) {
 		return newPinned(), nil, nil
 	} else if err != nil {
@@ -41,7 +46,7 @@ func marshalPins(all pinned) []byte {
 	fmt.Fprintf(&b, "version = %d\n", pinsVersion)
 	for _, name := range slices.Sorted(maps.Keys(all.pins)) {
 		pin := all.pins[name]
-		fmt.Fprintf(&b, "\n[pin.%s]\nkey = \"%x\"\nfirst_seen = %q\n", minitoml.Quote(name), pin.Key,
+		fmt.Fprintf(&b, "\n[pin.%s]\nkey = \"%x\"\nfirst_seen = %q\n", tomlfile.Quote(name), pin.Key,
 			pin.FirstSeen.UTC().Format(time.RFC3339))
 		if pin.Changed() {
 			fmt.Fprintf(&b, "offered = \"%x\"\noffered_at = %q\n",
@@ -50,9 +55,9 @@ func marshalPins(all pinned) []byte {
 	}
 	for _, mailbox := range slices.Sorted(maps.Keys(all.owners)) {
 		box := all.owners[mailbox]
-		fmt.Fprintf(&b, "\n[mailbox.%s]\nowner = %s\n", minitoml.Quote(mailbox), minitoml.Quote(box.name))
+		fmt.Fprintf(&b, "\n[mailbox.%s]\nowner = %s\n", tomlfile.Quote(mailbox), tomlfile.Quote(box.name))
 		if box.offered != "" {
-			fmt.Fprintf(&b, "offered = %s\n", minitoml.Quote(box.offered))
+			fmt.Fprintf(&b, "offered = %s\n", tomlfile.Quote(box.offered))
 		}
 	}
 	return []byte(b.String())
@@ -60,57 +65,55 @@ func marshalPins(all pinned) []byte {
 
 func parsePins(file string, b []byte) (pinned, error) {
 	all := newPinned()
-	tables, err := minitoml.Parse(file, b)
+	root, err := tomlfile.Parse(file, b, pinsValues)
 	if err != nil {
 		return all, err
 	}
-	if err := tables[0].CheckRoot(pinsVersion); err != nil {
+	pins, noPins := root.ItemsOf("pin")
+	owners, noOwners := root.ItemsOf("mailbox")
+	if err := cmp.Or(root.CheckRoot(pinsVersion, "pin", "mailbox"), noPins, noOwners); err != nil {
 		return all, err
 	}
-	for _, t := range tables[1:] {
-		switch {
-		case len(t.Path) == 2 && t.Path[0] == "pin":
-			all.pins[t.Path[1]], err = parsePin(t)
-		case len(t.Path) == 2 && t.Path[0] == "mailbox":
-			all.owners[t.Path[1]], err = parseOwner(t)
-			all.countHome(t.Path[1], all.owners[t.Path[1]].name, 1)
-		default:
-			err = t.Fail(t.Line, `unknown table %s: expected [pin."NAME"] or [mailbox."NAME"]`,
-				strings.Join(t.Path, "."))
-		}
-		if err != nil {
+	for _, t := range pins {
+		if all.pins[t.Key], err = parsePin(t); err != nil {
 			return all, err
 		}
+	}
+	for _, t := range owners {
+		if all.owners[t.Key], err = parseOwner(t); err != nil {
+			return all, err
+		}
+		all.countHome(t.Key, all.owners[t.Key].name, 1)
 	}
 	return all, nil
 }
 
-func parseOwner(t *minitoml.Table) (box owner, err error) {
+func parseOwner(t *tomlfile.Value) (box owner, err error) {
 	if err := t.Only("owner", "offered"); err != nil {
 		return box, err
 	}
-	if box.name, err = t.Text("owner"); err != nil {
+	if box.name, err = t.TextOf("owner"); err != nil {
 		return box, err
 	}
 	if t.Has("offered") {
-		if box.offered, err = t.Text("offered"); err != nil {
+		if box.offered, err = t.TextOf("offered"); err != nil {
 			return box, err
 		}
 	}
 	if box.name == "" {
-		return box, t.Fail(t.LineOf("owner"), "owner is empty: it must be the name of an identity")
+		return box, t.Get("owner").Fail("owner is empty: it must be the name of an identity")
 	}
 	if box.name == box.offered {
-		return box, t.Fail(t.Line, "owner and offered must be different names")
+		return box, t.Fail("owner and offered must be different names")
 	}
 	return box, nil
 }
 
-func parsePin(t *minitoml.Table) (pin Pin, err error) {
+func parsePin(t *tomlfile.Value) (pin Pin, err error) {
 	if err := t.Only("key", "first_seen", "offered", "offered_at"); err != nil {
 		return pin, err
 	}
-	pin.Name = t.Path[1]
+	pin.Name = t.Key
 	if pin.Key, pin.FirstSeen, err = parseKeyAndTime(t, "key", "first_seen"); err != nil {
 		return pin, err
 	}
@@ -119,27 +122,27 @@ func parsePin(t *minitoml.Table) (pin Pin, err error) {
 			return pin, err
 		}
 		if pin.Offered == pin.Key {
-			return pin, t.Fail(t.Line, "offered must differ from the pinned key")
+			return pin, t.Fail("offered must differ from the pinned key")
 		}
 	}
 	return pin, nil
 }
 
 // parseKeyAndTime reads a hexadecimal key and a time from two fields of a table.
-func parseKeyAndTime(t *minitoml.Table, keyName, timeName string) (key [32]byte, at time.Time, err error) {
-	text, err := t.Text(keyName)
+func parseKeyAndTime(t *tomlfile.Value, keyName, timeName string) (key [32]byte, at time.Time, err error) {
+	text, err := t.TextOf(keyName)
 	if err != nil {
 		return key, at, err
 	}
 	b, err := hex.DecodeString(text)
 	if err != nil || len(b) != len(key) || [32]byte(b) == key {
-		return key, at, t.Fail(t.LineOf(keyName), "%s must be a key of 64 hexadecimal digits", keyName)
+		return key, at, t.Get(keyName).Fail("%s must be a key of 64 hexadecimal digits", keyName)
 	}
-	if text, err = t.Text(timeName); err != nil {
+	if text, err = t.TextOf(timeName); err != nil {
 		return key, at, err
 	}
 	if at, err = time.Parse(time.RFC3339, strings.Replace(text, " ", "T", 1)); err != nil {
-		return key, at, t.Fail(t.LineOf(timeName),
+		return key, at, t.Get(timeName).Fail(
 			"%s must be a time like 2026-01-02T15:04:05Z, or with an offset such as +01:00 instead of Z", timeName)
 	}
 	return [32]byte(b), at, nil

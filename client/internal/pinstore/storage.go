@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
-	"github.com/sealmq/sealmq/client/internal/minitoml"
 	"github.com/sealmq/sealmq/client/internal/store"
 	"github.com/sealmq/sealmq/internal/codec"
 )
@@ -71,7 +70,7 @@ func marshalPinsBase(all *pinned) ([]byte, error) {
 	var id [16]byte
 	rand.Read(id[:])
 	toml := marshalPins(*all)
-	if len(toml) > minitoml.MaxBytes {
+	if len(toml) > pinsBytes {
 		return nil, errPinsFull
 	}
 	return append(codec.AppendBytes(id[:], toml), marshalSeen(all)...), nil
@@ -83,7 +82,7 @@ func (h pinsHead) parseWithBase(base []byte) (all pinned, err error) {
 	if len(base) > 0 {
 		r := codec.NewReader(base)
 		r.Take(16)
-		if all, err = parsePins(h.baseName(), r.Bytes(minitoml.MaxBytes)); err != nil {
+		if all, err = parsePins(h.baseName(), r.Bytes(pinsBytes)); err != nil {
 			return all, err
 		}
 		if _, err = all.readFront(r.Rest()); err != nil {

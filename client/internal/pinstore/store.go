@@ -31,7 +31,6 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
-	"github.com/sealmq/sealmq/client/internal/minitoml"
 	"github.com/sealmq/sealmq/client/internal/store"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/files"
@@ -195,7 +194,7 @@ func (p *Store) applyRule(rule func(*pinned) (pinChange, error)) error {
 		p.warnUnwritten(err)
 	}
 	apply()
-	if p.readOnly && len(p.kept) < minitoml.MaxBytes {
+	if p.readOnly && len(p.kept) < pinsBytes {
 		p.kept = append(p.kept, w.entries...)
 	}
 	return refused
@@ -297,8 +296,8 @@ func (p *Store) writeChange(w *pinWrite) error {
 // pin on its way from one file to the other.
 func (p *Store) replaceFiles(all pinned) error {
 	toml, seen := marshalPins(all), marshalSeen(&all)
-	if len(toml) > minitoml.MaxBytes {
-		return fmt.Errorf("%s would be larger than %d bytes: remove some pins", p.path, minitoml.MaxBytes)
+	if len(toml) > pinsBytes {
+		return fmt.Errorf("%s would be larger than %d bytes: remove some pins", p.path, pinsBytes)
 	}
 	if err := durable.Replace(p.path, toml); err != nil {
 		return err

@@ -12,6 +12,7 @@ import (
 
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/internal/sys/textfile"
 )
 
 // IsReadOnly reports whether an error means that this process may not write there, as where secrets are mounted.
@@ -25,6 +26,15 @@ func ReadSecret(path string, limit int64) ([]byte, os.FileInfo, error) {
 	if err == nil && durable.Exposed(path, info) {
 		clear(b)
 		return nil, nil, fmt.Errorf("%s is readable by other users; %s", path, durable.HowToProtect(path, 0o600))
+	}
+	return b, info, err
+}
+
+// ReadText returns the text of a regular file of up to [textfile.MaxBytes].
+func ReadText(path string) ([]byte, os.FileInfo, error) {
+	b, info, err := Read(path, textfile.MaxBytes)
+	if err == nil {
+		b, err = textfile.Decode(path, b)
 	}
 	return b, info, err
 }

@@ -14,10 +14,10 @@ import (
 
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/store"
-	"github.com/sealmq/sealmq/internal/bom"
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/internal/sys/textfile"
 )
 
 // outOfDateError returns the error for a certificate that has expired or is not valid yet, and nil for any other.
@@ -124,15 +124,18 @@ func (o *Certificate) adoptProvided(pair *tls.Certificate, err error) (*tls.Cert
 
 // readFiles loads the certificate and its key from their files.
 func (o *Certificate) readFiles() (*tls.Certificate, error) {
-	key, _, err := store.ReadSecret(o.keyPath, maxPEMBytes)
+	key, _, err := store.ReadSecret(o.keyPath, textfile.MaxBytes)
+	if err == nil {
+		key, err = textfile.Decode(o.keyPath, key)
+	}
 	if err != nil {
 		return nil, err
 	}
-	cert, _, err := store.Read(o.certPath, maxPEMBytes)
+	cert, _, err := store.ReadText(o.certPath)
 	if err != nil {
 		return nil, err
 	}
-	pair, err := tls.X509KeyPair(bom.Trim(cert), bom.Trim(key))
+	pair, err := tls.X509KeyPair(cert, key)
 	return &pair, err
 }
 
@@ -265,12 +268,12 @@ func (a *authorityFile) currentPool() *x509.CertPool {
 }
 
 func (a *authorityFile) read() error {
-	b, seen, err := store.Read(a.path, maxPEMBytes)
+	b, seen, err := store.ReadText(a.path)
 	if err != nil {
 		return err
 	}
 	pool := x509.NewCertPool()
-	if !pool.AppendCertsFromPEM(bom.Trim(b)) {
+	if !pool.AppendCertsFromPEM(b) {
 		return fmt.Errorf("%s contains no PEM certificate", a.path)
 	}
 	a.seen, a.pool = seen, pool

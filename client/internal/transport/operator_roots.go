@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/sealmq/sealmq/client/internal/store"
-	"github.com/sealmq/sealmq/internal/bom"
 )
 
 func hasRole(leaf *x509.Certificate, role string) bool {
@@ -42,8 +41,8 @@ func (t *Transport) renewalRoots(offered []byte) *x509.CertPool {
 	if parent := filepath.Dir(dir); filepath.Base(parent) == "id" {
 		dir = filepath.Dir(parent)
 	}
-	if text, _, err := store.Read(filepath.Join(dir, "operator-ca.crt"), maxPEMBytes); err == nil {
-		roots.AppendCertsFromPEM(bom.Trim(text))
+	if text, _, err := store.ReadText(filepath.Join(dir, "operator-ca.crt")); err == nil {
+		roots.AppendCertsFromPEM(text)
 	}
 	return roots
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/sealmq/sealmq/client/internal/fixture"
 	"github.com/sealmq/sealmq/internal/org"
+	"github.com/sealmq/sealmq/internal/sys/textfile"
 )
 
 // What a node hands over as the renewal of the client's certificate may be anything. Only a certificate for the same
@@ -126,7 +127,7 @@ func trusting(ca *fixture.CA, own *Certificate) *Transport {
 // A path that names a device is refused before anything is read from it.
 func TestCertificateFileThatIsNone(t *testing.T) {
 	huge := filepath.Join(t.TempDir(), "huge")
-	if err := errors.Join(os.WriteFile(huge, nil, 0o600), os.Truncate(huge, 2*maxPEMBytes)); err != nil {
+	if err := errors.Join(os.WriteFile(huge, nil, 0o600), os.Truncate(huge, 2*textfile.MaxBytes)); err != nil {
 		t.Fatal(err)
 	}
 	for path, want := range map[string]string{os.DevNull: "not a regular file", huge: "larger than"} {

@@ -14,9 +14,6 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-// maxPEMBytes is the size of the largest certificate file that is read.
-const maxPEMBytes = 1 << 20
-
 // tlsConfig is the client's whole TLS policy. VerifyConnection checks the name in the certificate, even if a session
 // were resumed. The address that was dialled does not matter.
 func (t *Transport) tlsConfig(node string) *tls.Config {

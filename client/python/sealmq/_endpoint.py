@@ -5,6 +5,7 @@ from __future__ import annotations
 import ipaddress
 import os
 import secrets
+import ssl
 from dataclasses import dataclass, field
 from typing import Any
 from urllib.parse import urlsplit
@@ -149,10 +150,22 @@ def _check_remote(url: str, timeout: float, options: ConnectOptions) -> Endpoint
     ca_file = options.get("ca_file")
     if ca_file is not None and (parts.scheme != "https" or not os.path.isfile(ca_file)):
         raise make_config_error("ca_file needs an https URL, and must be a file", "Correct it, or leave it out")
+    if ca_file is not None:
+        _check_authorities(os.fspath(ca_file))
     lines = (options.get("token") or os.environ.get(_TOKEN, "")).removeprefix("\ufeff").split()
     if not lines or not (lines[0].isascii() and lines[0].isprintable()):
         raise make_config_error("the token of the sidecar is missing or damaged", f"Pass token, or set ${_TOKEN}")
     return Endpoint(lines[0], timeout, None, url.rstrip("/"), os.fspath(ca_file) if ca_file else None)
+
+
+def _check_authorities(path: str) -> None:
+    """Refuses a file that every connection would fail on. The TLS library reads it, and knows only UTF-8."""
+    try:
+        ssl.create_default_context(cafile=path)
+    except ssl.SSLError:
+        raise make_config_error(f"{path} contains no PEM certificate", "If it is UTF-16, save it as UTF-8") from None
+    except OSError as error:
+        raise make_config_error(f"cannot read {path}: {error.strerror}", "Correct ca_file, or leave it out") from None
 
 
 def _is_loopback(host: str) -> bool:

@@ -111,6 +111,11 @@ test('an ordering key is the same key in Go', async () => {
     await assert.rejects(ann.send(box, 'x', options), { code: 'bad_request' })
 })
 
+test('an idempotency key is at most as large as a body', async () => {
+  const key = 'ü'.repeat(2 ** 19 + 1)
+  await assert.rejects(ann.send('any', 'x', { key }), { code: 'bad_request', message: /idempotency key/ })
+})
+
 test('a sender stores nothing behind a failed message of the same key, but separate sends go on', async () => {
   for (const [settings, options, expected] of [
     [{}, { orderKey: 'k' }, ['taken', 'other']],

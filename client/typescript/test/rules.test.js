@@ -4,6 +4,7 @@ import fs, { appendFileSync, readFileSync, writeFileSync } from 'node:fs'
 import { syncBuiltinESMExports } from 'node:module'
 import { join } from 'node:path'
 import { test } from 'node:test'
+import { inspect } from 'node:util'
 import { EpochKey, Identity } from 'sealmq/envelope'
 import { readContext } from '../dist/client/files/context.js'
 import { readSecret } from '../dist/client/files/disk.js'
@@ -58,11 +59,17 @@ test('a context as editors save it, and with mistakes', () => {
   }
   for (const same of ['\ufeff' + text, text.replaceAll('\n', ' # c\r\n\t'), text.replaceAll('"', "'").trim()])
     assert.deepEqual(read(same), read(text))
+  const wide = Buffer.from('\ufeff' + text, 'utf16le')
+  for (const same of [wide, Buffer.from(wide).swap16()]) assert.deepEqual(read(same), read(text))
   for (const [wrong, message] of [
-    [Buffer.from('\ufeff' + text, 'utf16le'), /UTF-8/],
-    [text.replace('version = 1', 'version = 2'), /:2: version 2/],
-    ['colour = "red"\n' + text, /:1: unknown key colour/],
-    [text + '[nodes]', /twice/],
+    [wide.subarray(2), /context.toml: .* save the file as UTF-8/],
+    [Buffer.from(text + '# b\xe4r', 'latin1'), /context.toml: .* save the file as UTF-8/],
+    [text + '#\n'.repeat(1 << 19), /larger than/],
+    ['\npassword = hunter2', (e) => /:2: this is not TOML/.test(e.message) && !inspect(e).includes('hunter')],
+    [text.replace(/ca = .*/, 'ca = "C:\\Users"'), /write \/ or/],
+    [text.replace('version = 1', 'version = 2'), /version 2/],
+    ['colour = "red"\n' + text, /unknown key "colour"/],
+    [text + '[nodes]', /redefine/],
     [text + 'n9 = "host"', /host:port/],
     [text.replace(/ca = .*/, 'ca = "C:\\new"'), /must be a path/],
     ['', /version is missing/],

@@ -14,7 +14,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/sealmq/sealmq/internal/bom"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/manage/bundle"
 	"github.com/sealmq/sealmq/manage/fail"
@@ -99,6 +98,10 @@ var assignment = regexp.MustCompile(`^[A-Za-z_]\w*=[^\x00-\x08\x0a-\x1f\x{fffd}]
 // trailingComment matches a comment after a value, which systemd would take for a part of the value.
 var trailingComment = regexp.MustCompile(`^([^"']|"[^"]*"|'[^']*')*\s#`)
 
+// endedValue matches an assignment after which systemd does not go on with the next line. It does so within quotes and
+// after a backslash. A quote is an ordinary character once the value has an unquoted one.
+var endedValue = regexp.MustCompile(`^\w+=(\s|"([^"\\]|\\.)*"|'[^']*')*(([^"'\s\\]|\\.)([^\\]|\\.)*)?$`)
+
 // ReadEnvironment reads a file of NAME=value lines, and returns them in the form that systemd reads. Its errors show no
 // value. The result is nil if path is empty.
 func ReadEnvironment(path string) (lines []byte, err error) {
@@ -109,15 +112,18 @@ func ReadEnvironment(path string) (lines []byte, err error) {
 	if err != nil {
 		return nil, fail.Usage("%s: %s", path, fail.FileReason(err))
 	}
-	for i, line := range strings.Split(string(bom.Trim(text)), "\n") {
+	for i, line := range strings.Split(string(text), "\n") {
 		switch line = strings.TrimPrefix(strings.TrimSpace(line), "export "); {
 		case line == "" || line[0] == '#':
 		case trailingComment.MatchString(line):
 			return nil, fail.Usage("%s:%d: put the comment on its own line, or the value in quotes", path, i+1)
-		case assignment.MatchString(line):
-			lines = append(lines, line+"\n"...)
+		case !assignment.MatchString(line):
+			return nil, fail.Usage("%s:%d: expected NAME=value", path, i+1)
+		case !endedValue.MatchString(line):
+			return nil, fail.Usage("%s:%d: the value must end on its line: close its quote, or put a value that ends "+
+				"with a backslash in single quotes", path, i+1)
 		default:
-			return nil, fail.Usage("%s:%d: expected NAME=value in UTF-8", path, i+1)
+			lines = append(lines, line+"\n"...)
 		}
 	}
 	if lines == nil {

@@ -13,6 +13,12 @@ func TestReadEnvironment(t *testing.T) {
 		"\ufeff# note\r\n export A=secret\r\n\r\nB='x #y'": "A=secret\nB='x #y'\n",
 
 		"A=secret # note": "", "secret": "", "A=secret\rB=1": "", "": "",
+
+		"\xff\xfeA\x00=\x001\x00\r\x00\n\x00": "A=1\n", "A=secret\xe4": "",
+
+		// systemd would add the next line to these values.
+		"A=\"secret\nB=1": "", "A= 'secret\nB=1": "", `A="secret\"`: "", `A='a'"secret`: "", "A=secret\\\nB=1": "",
+		`A=it's`: "A=it's\n", `A="a\"b"`: `A="a\"b"` + "\n", `A='C:\'`: `A='C:\'` + "\n", "A=": "A=\n",
 	} {
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)

@@ -1,11 +1,11 @@
 package install
 
 import (
-	"os"
 	"path/filepath"
 	"regexp"
 
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/internal/sys/textfile"
 	"github.com/sealmq/sealmq/manage/doctor"
 )
 
@@ -31,7 +31,7 @@ var accessKeyLine = regexp.MustCompile(`(?m)^\s*AWS_ACCESS_KEY_ID=["']?([^"'\s]+
 
 // readAccessKey returns the ID of the access key in a file of variables, or "".
 func readAccessKey(path string) (id string) {
-	lines, _ := os.ReadFile(path)
+	lines, _ := textfile.ReadFile(path, textfile.MaxBytes)
 	for _, match := range accessKeyLine.FindAllSubmatch(lines, -1) {
 		id = string(match[1]) // The last assignment counts.
 	}

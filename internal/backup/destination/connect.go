@@ -1,7 +1,6 @@
 package destination
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/tls"
@@ -87,7 +86,7 @@ func authorities(a address, pem []byte) (_ *x509.CertPool, err error) {
 		pem, err = readSettings(path)
 	}
 	pool := x509.NewCertPool()
-	if err == nil && !pool.AppendCertsFromPEM(bytes.TrimPrefix(pem, []byte("\ufeff"))) { // as Windows editors save it
+	if err == nil && !pool.AppendCertsFromPEM(pem) {
 		err = fmt.Errorf("%s contains no PEM certificate", path)
 	}
 	if err != nil {

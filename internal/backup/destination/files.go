@@ -3,11 +3,12 @@ package destination
 import (
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"syscall"
 	"time"
+
+	"github.com/sealmq/sealmq/internal/sys/textfile"
 )
 
 const (
@@ -28,15 +29,13 @@ func readSettings(path string) ([]byte, error) {
 	}
 	defer f.Close()
 	f.SetReadDeadline(time.Now().Add(pipeWait)) // only pipes and terminals take one
-	data, err := io.ReadAll(io.LimitReader(f, maxSettings+1))
+	data, err := textfile.Read(path, f, maxSettings)
 	info, _ := f.Stat()
 	switch {
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		return nil, fmt.Errorf("%s is not a regular file, and reading it did not finish within %v", path, pipeWait)
 	case err != nil:
 		return nil, err
-	case len(data) > maxSettings:
-		return nil, fmt.Errorf("%s is larger than %d MiB", path, maxSettings>>20)
 	case len(data) == 0 && info != nil && info.Mode().Type() == fs.ModeNamedPipe:
 		return nil, fmt.Errorf("%s is a pipe without a writer", path)
 	}

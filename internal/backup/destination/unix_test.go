@@ -26,7 +26,7 @@ func TestModesWhateverTheUmask(t *testing.T) {
 func TestFilesThatNeverEnd(t *testing.T) {
 	pipe := filepath.Join(t.TempDir(), "pipe")
 	check(t, syscall.Mkfifo(pipe, 0o600))
-	for _, path := range []string{"/dev/zero", pipe} {
+	for path, refusal := range map[string]string{"/dev/zero": " 2 MiB", pipe: pipe + " is "} {
 		for _, variable := range []string{"AWS_CA_BUNDLE", "AWS_SHARED_CREDENTIALS_FILE", "AWS_CONFIG_FILE",
 			"AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"} {
 			t.Run(variable, func(t *testing.T) {
@@ -36,7 +36,7 @@ func TestFilesThatNeverEnd(t *testing.T) {
 				t.Setenv("AWS_ENDPOINT_URL_STS", endpoint)
 				t.Setenv("AWS_CONTAINER_CREDENTIALS_FULL_URI", endpoint)
 				t.Setenv(variable, path)
-				says(t, failure(Probe(t.Context(), address, "a")), path+" is ")
+				says(t, failure(Probe(t.Context(), address, "a")), refusal)
 			})
 		}
 	}

@@ -1,5 +1,6 @@
 import { createHmac, createPublicKey, createSecretKey, hkdfSync, type KeyObject, randomBytes, sign } from 'node:crypto'
 import { isZero, pae, Writer } from '../internal/bytes.js'
+import { decode, passphraseForms } from '../internal/text.js'
 import { DAY, MINUTE, minutes } from '../internal/time.js'
 import { checkName, fail, parse, readDigest, readLabel, readMinutes, readName, readVersion } from './parse.js'
 import { parseLineage, STEPS_MAX } from './statement.js'
@@ -54,17 +55,22 @@ export class Identity {
     })
     if (p < 1 || p > 16 || t < 1 || t > 32 || m < 8 * p || m > 2 ** 20) fail('malformed', 'invalid Argon2 parameters')
     const { argon2idAsync } = await import('@noble/hashes/argon2.js') // Node.js 20 has no Argon2
-    const stretched = await argon2idAsync(passphrase(), salt, { m, t, p, dkLen: 32 })
-    let seed
-    try {
-      seed = unseal(createSecretKey(stretched), sealed, pae('sealmq/identity-file-sealed/v1', clear))
-    } catch {
-      fail('passphrase', 'the passphrase is wrong, or the file is damaged')
+    const given = passphrase()
+    for (const form of passphraseForms(given)) {
+      const stretched = await argon2idAsync(form, salt, { m, t, p, dkLen: 32 })
+      let seed
+      try {
+        seed = unseal(createSecretKey(stretched), sealed, pae('sealmq/identity-file-sealed/v1', clear))
+      } catch {
+        continue
+      }
+      const identity = new Identity(name, seed)
+      return identity.publicKey.equals(key)
+        ? identity
+        : fail('malformed', 'the public key does not match the private key')
     }
-    const identity = new Identity(name, seed)
-    return identity.publicKey.equals(key)
-      ? identity
-      : fail('malformed', 'the public key does not match the private key')
+    const cause = decode(given) === undefined ? 'is not UTF-8 text' : 'is wrong'
+    return fail('passphrase', `the passphrase ${cause}, or the file is damaged`)
   }
 
   /** Loads the contents of identity.former. A file that belongs to another key is ignored. */

@@ -1,5 +1,6 @@
 // The text of a receipt file: up to three blocks in PEM format, and nothing else that a reader could take for signed.
 import { RECEIPT_FILE_MAX } from '../internal/limits.js'
+import { decode, NOT_TEXT } from '../internal/text.js'
 import { fail } from './parse.js'
 
 export interface Blocks {
@@ -19,18 +20,14 @@ export const formatBlocks = (blocks: Blocks): string =>
     return lines ? `-----BEGIN ${TITLES[kind]}-----\n${lines}-----END ${TITLES[kind]}-----\n` : ''
   }).join('')
 
-/** Removes the UTF-16 encoding that Windows programs add. */
 function textOf(file: string | Uint8Array): string {
   if (typeof file !== 'string' && !(file instanceof Uint8Array)) fail('malformed', 'a receipt must be text or bytes')
   if (file.length > RECEIPT_FILE_MAX) fail('malformed', 'the file is too large for a receipt')
-  const b = Buffer.from(file)
-  const wide = ['fffe', 'feff'].includes(b.toString('hex', 0, 2))
-  return wide ? b.toString('latin1', 2).replaceAll('\0', '') : b.toString()
+  return decode(Buffer.from(file)) ?? fail('malformed', NOT_TEXT)
 }
 
 export function parseBlocks(file: string | Uint8Array): Blocks {
   const blocks: Partial<Blocks> = {}
-  // White space includes the byte order mark.
   for (let text = textOf(file).replace(/\s/g, ''); text; ) {
     const [block, title, encoded] =
       /^-----BEGIN([A-Z]+)-----([^-]*)-----END\1-----/.exec(text) ??

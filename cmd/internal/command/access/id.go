@@ -13,6 +13,7 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/internal/sys/passphrase"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
@@ -310,8 +311,16 @@ func newPassphrase(file string) ([]byte, error) {
 	if file != "" {
 		return client.ReadPassphrase(file)
 	}
-	return cli.AskSecret("new passphrase: ", true,
+	typed, err := cli.AskSecret("new passphrase: ", true,
 		"cannot prompt for a passphrase without a terminal: pass a passphrase file with --new FILE")
+	if err != nil {
+		return nil, err
+	}
+	text, err := passphrase.ParseNew(typed)
+	if err != nil {
+		return nil, fail.Usage("the new passphrase %v", err)
+	}
+	return text, nil
 }
 
 const idRekeyHelp = `Rotates the end-to-end key of an identity, for example because the old key may have been

@@ -1,7 +1,6 @@
 package access
 
 import (
-	"io"
 	"os"
 	"path/filepath"
 
@@ -9,6 +8,7 @@ import (
 
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/internal/sys/durable"
+	"github.com/sealmq/sealmq/internal/sys/textfile"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/identity"
@@ -92,7 +92,8 @@ func (s *signCommand) signOne(args []string) (err error) {
 	if len(args) == 1 {
 		request, err = parse.SmallFile(args[0])
 	} else {
-		request, err = io.ReadAll(io.LimitReader(s.Stdin, 1<<20))
+		request, err = textfile.Read("stdin", s.Stdin, textfile.MaxBytes)
+		err = fail.OfText(err)
 	}
 	if err == nil {
 		err = s.open()

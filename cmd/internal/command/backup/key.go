@@ -8,12 +8,11 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/transform"
 
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/sys/durable"
+	"github.com/sealmq/sealmq/internal/sys/textfile"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
 )
@@ -52,16 +51,9 @@ func newKeyNew(a *cli.App) *cobra.Command {
 	}
 }
 
-// keyFileBytes bounds a file of keys.
-const keyFileBytes = 1 << 20
-
-// keyLines returns the lines of a file of keys, without comments. PowerShell saves such files as UTF-16.
+// keyLines returns the lines of a file of keys, without comments.
 func keyLines(r io.Reader) (lines []string, err error) {
-	limited := &io.LimitedReader{R: r, N: keyFileBytes + 1}
-	text, err := io.ReadAll(transform.NewReader(limited, unicode.BOMOverride(transform.Nop)))
-	if limited.N == 0 {
-		return nil, errors.New("is larger than 1 MiB, so it is not a key file")
-	}
+	text, err := textfile.Read("", r, textfile.MaxBytes)
 	for line := range strings.FieldsFuncSeq(string(text), func(r rune) bool { return r == '\n' || r == '\r' }) {
 		if line = strings.TrimSpace(line); line != "" && line[0] != '#' {
 			lines = append(lines, line)

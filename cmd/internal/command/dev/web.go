@@ -14,6 +14,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/sys/network"
+	"github.com/sealmq/sealmq/internal/sys/textfile"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/local"
@@ -49,7 +50,7 @@ func (w *devWeb) prepare(clusterDir string, freePorts bool) (err error) {
 		w.port = 0
 	}
 	w.dir = filepath.Join(clusterDir, "web")
-	config, err := os.ReadFile(w.configFile())
+	config, err := textfile.ReadFile(w.configFile(), textfile.MaxBytes)
 	if err == nil && w.portGiven && w.port != 0 && !strings.Contains(string(config), ":"+strconv.Itoa(w.port)+`"`) {
 		return fail.Usage("the port of sealmq-web is set in %s: omit --web-port, or edit that file", w.configFile())
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/cmd/internal/install"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/internal/sys/textfile"
 	"github.com/sealmq/sealmq/manage/bundle"
 	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
@@ -218,7 +219,7 @@ func (t *treeReader) readIdentity(dir string, role pki.Role, trusts pki.Kind) (f
 	if newest := ca.OpenRegister(t.ca).ForKey(c); newest != nil && newest.Issued.After(c.Issued) {
 		content["client.crt"] = newest.PEM()
 	}
-	content[tree.TrustFile("", trusts)], err = os.ReadFile(pki.CertFile(t.ca, trusts))
+	content[tree.TrustFile("", trusts)], err = textfile.ReadFile(pki.CertFile(t.ca, trusts), textfile.MaxBytes)
 	return content, err
 }
 

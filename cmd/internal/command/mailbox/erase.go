@@ -6,7 +6,6 @@ import (
 	"crypto/x509"
 	"encoding/hex"
 	"errors"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -18,8 +17,8 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
-	"github.com/sealmq/sealmq/internal/bom"
 	"github.com/sealmq/sealmq/internal/sys/durable"
+	"github.com/sealmq/sealmq/internal/sys/textfile"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/provision"
@@ -195,7 +194,7 @@ func newErasureVerify(a *cli.App) *cobra.Command {
 				return err
 			}
 			authorities := x509.NewCertPool()
-			if !authorities.AppendCertsFromPEM(bom.Trim(trusted)) {
+			if !authorities.AppendCertsFromPEM(trusted) {
 				return fail.Usage("%s contains no PEM certificate", ca)
 			}
 			text, err := readPEM(args[0])
@@ -221,16 +220,10 @@ func newErasureVerify(a *cli.App) *cobra.Command {
 	return c
 }
 
+// certificateBytes limits a certificate of erasure.
+const certificateBytes = 4 << 20
+
 func readPEM(path string) ([]byte, error) {
-	const most = 4 << 20
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	b, err := io.ReadAll(io.LimitReader(f, most))
-	if len(b) == most {
-		err = fail.Usage("%s is too large for a certificate", path)
-	}
-	return b, err
+	text, err := textfile.ReadFile(path, certificateBytes)
+	return text, fail.OfText(err)
 }

@@ -58,10 +58,10 @@ func TestEndsOfBodies(t *testing.T) {
 func split(ctx context.Context, input io.Reader, end string) (messages, said string, err error) {
 	var stderr strings.Builder
 	e := &sendEach{send: &send{App: &cli.App{Out: &cli.Output{Stderr: &stderr}}, delimiter: delimiter(end)}}
-	parts := make(chan []byte, 9)
+	parts := make(chan part, 9)
 	err = e.split(ctx, input, parts)
 	for range len(parts) {
-		messages += string(<-parts) + "|"
+		messages += string((<-parts).body) + "|"
 	}
 	return messages, stderr.String(), err
 }
@@ -98,7 +98,13 @@ func TestSignalJustBehindTheEndOfTheInput(t *testing.T) {
 func TestLinesAsWindowsSavesThem(t *testing.T) {
 	for _, tt := range []struct{ input, end, want, said string }{
 		{"\ufeffa\r\n\ufeffb\r\n", "\r\n", "a|\ufeffb|", ""},
-		{"a\r\nb\r\n", "\n", "a\r|b\r|", `--delimiter '\r\n'`},
+		{"a\r\nb\r\n", "\n", "a|b|", ""},
+		{"a\nb\r\n", "\n", "a|b|", ""},
+		{"a\nb\n\n", "\n", "a|b|", ""},
+		{"\ufeff\r\na\r\n\r\nb\r", "\n", "a|b|", ""},
+		{"a\r\n\r\nb\r\n\r\n", "\r\n", "a|b|", ""},
+		{"b\xe4r \x00\n \n", "\n", "b\xe4r \x00| |", ""},
+		{"a\r,,b", ",", "a\r||b|", ""},
 		{"a\nb\n", "\r\n", "a\nb\n|", `--delimiter '\n'`},
 		{"\xff\xfea\x00\r\x00\n\x00", "\n", "", "UTF-16"},
 		{"\xfe\xff\x00a\x00\r\x00\n", "\r\n", "", "UTF-16"},
@@ -113,5 +119,16 @@ func TestLinesAsWindowsSavesThem(t *testing.T) {
 				t.Errorf("%q: %q, and said %q", tt.input, got, said)
 			}
 		})
+	}
+}
+
+// The number is a part of the idempotency key, so it must not depend on which lines are sent.
+func TestEmptyLinesKeepTheirNumbers(t *testing.T) {
+	e, parts := &sendEach{send: &send{delimiter: delimiter("\n")}}, make(chan part, 2)
+	if err := e.split(t.Context(), strings.NewReader("\na\n\nb\n"), parts); err != nil {
+		t.Fatal(err)
+	}
+	if a, b := <-parts, <-parts; a.number != 2 || b.number != 4 {
+		t.Errorf("got %d and %d", a.number, b.number)
 	}
 }

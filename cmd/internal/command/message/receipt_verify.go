@@ -16,6 +16,7 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/sys/durable"
+	"github.com/sealmq/sealmq/internal/sys/textfile"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
 )
@@ -118,7 +119,7 @@ func readReceipt(a *cli.App, path string) (*envelope.Receipt, error) {
 		return nil, err
 	}
 	receipt, err := envelope.ParseReceipt(file)
-	switch text := bytes.ReplaceAll(file, []byte{0}, nil); { // it may be UTF-16
+	switch text, _ := textfile.Decode(path, file); {
 	case err == nil:
 		return receipt, nil
 	case errors.Is(err, envelope.ErrUnsupported):

@@ -21,6 +21,7 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/human"
+	"github.com/sealmq/sealmq/internal/sys/textfile"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/parse"
@@ -71,8 +72,9 @@ Nodes can see the priority. It cannot be combined with an ordering key.
 
 With --delimiter, the input is split into messages of up to 1 MiB, and each is sent as
 soon as it is complete. With --dedup-key KEY, the messages get the keys KEY/1, KEY/2 and
-so on, so you can resend the same input after a failure. Steps are numbered likewise. If
-the input is split into lines, a byte-order mark at its start is removed.
+so on, so you can resend the same input after a failure. Steps are numbered likewise.
+With '\n', a line may also end in \r\n. With '\n' or '\r\n', empty lines keep their
+numbers but are not sent, and a byte-order mark at the start is removed.
 
 With --reply, the command waits for a reply in the mailbox that has your name, or in the
 --reply-to mailbox. If you cannot receive from that mailbox, nothing is sent. To reply to
@@ -617,18 +619,24 @@ type sendEach struct {
 	failed                   error
 }
 
+// A part is the body of one message in the input.
+type part struct {
+	number int // its position, which also counts the empty lines before it
+	body   []byte
+}
+
 // partsAhead is how many parts are read while earlier ones wait for their answers.
 const partsAhead = 128
 
 func (e *sendEach) run(ctx context.Context, c *client.Client, input io.Reader) error {
-	sender, parts := c.Sender(e.mailbox, client.NoGaps()), make(chan []byte, partsAhead)
+	sender, parts := c.Sender(e.mailbox, client.NoGaps()), make(chan part, partsAhead)
 	var unread error
 	go func() {
 		defer close(parts)
 		unread = e.split(ctx, input, parts)
 	}()
 	for more := true; more && e.failed == nil; {
-		var first []byte
+		var first part
 		select {
 		case <-ctx.Done():
 			e.fail(e.read+1, context.Canceled)
@@ -653,17 +661,17 @@ func (e *sendEach) run(ctx context.Context, c *client.Client, input io.Reader) e
 }
 
 // round sends a part and those that wait behind it. Its error is that of stdout.
-func (e *sendEach) round(ctx context.Context, sender *client.Sender, first []byte, parts <-chan []byte) error {
+func (e *sendEach) round(ctx context.Context, sender *client.Sender, first part, parts <-chan part) error {
 	ctx, cancel := e.Request(ctx)
 	defer cancel()
-	bodies, began := [][]byte{first}, time.Now()
+	batch, began := []part{first}, time.Now()
 	for n := len(parts); n > 0 && e.stored > 0; n-- { // the first goes alone, so that a refusal comes only once
-		bodies = append(bodies, <-parts)
+		batch = append(batch, <-parts)
 	}
 	var pending []*client.Pending
-	for i, body := range bodies {
-		options := append(slices.Clip(e.options), e.keyOption(fmt.Sprintf("/%d", e.read+i+1)))
-		pending = append(pending, sender.Send(ctx, body, options...))
+	for _, p := range batch {
+		options := append(slices.Clip(e.options), e.keyOption(fmt.Sprintf("/%d", p.number)))
+		pending = append(pending, sender.Send(ctx, p.body, options...))
 	}
 	for i, p := range pending {
 		sent, err := p.Wait(context.WithoutCancel(ctx)) // it ends at its own deadline, with the reason
@@ -676,7 +684,7 @@ func (e *sendEach) round(ctx context.Context, sender *client.Sender, first []byt
 		}
 		e.noteOtherBody(e.mailbox, sent)
 		if e.Out.JSON {
-			doc := api.SentOf(e.mailbox, sent, len(bodies[i]), began)
+			doc := api.SentOf(e.mailbox, sent, len(batch[i].body), began)
 			doc.ReceiptTo = e.receiptTo
 			if err := e.Out.Document(doc); err != nil {
 				return err
@@ -712,49 +720,63 @@ func (e *sendEach) failure(err error) error {
 	return &fail.Error{Exit: p.Exit, Code: p.Code, Message: text, Hint: p.Hint, Err: err}
 }
 
+var errNoDelimiter = fail.Usage("no delimiter found within 1 MiB, the maximum message size with --delimiter")
+
 // split passes on the parts of the input without their delimiters. The last one needs none.
-func (e *sendEach) split(ctx context.Context, input io.Reader, parts chan<- []byte) error {
+func (e *sendEach) split(ctx context.Context, input io.Reader, parts chan<- part) error {
 	scanner, end := bufio.NewScanner(input), e.delimiter
-	scanner.Buffer(make([]byte, 64<<10), wire.BodyBytes+len(end))
+	scanner.Buffer(make([]byte, 64<<10), wire.BodyBytes+len(end)+len("\r"))
 	scanner.Split(func(data []byte, last bool) (int, []byte, error) {
-		if part, _, found := bytes.Cut(data, end); found {
-			return len(part) + len(end), part, nil
+		if body, _, found := bytes.Cut(data, end); found {
+			return len(body) + len(end), body, nil
 		}
 		if last && len(data) > 0 && scanner.Err() == nil {
 			return len(data), data, trueEnd(ctx)
 		}
 		return 0, nil, nil
 	})
-	for first := true; scanner.Scan(); first = false {
-		part := bytes.Clone(scanner.Bytes())
-		if first && (string(end) == "\n" || string(end) == "\r\n") {
+	for number := 1; scanner.Scan(); number++ {
+		body := bytes.Clone(scanner.Bytes())
+		if string(end) == "\n" || string(end) == "\r\n" {
 			var err error
-			if part, err = e.firstLine(part); err != nil {
+			if body, err = e.trimLine(number, body); err != nil {
 				return err
+			} else if len(body) == 0 {
+				continue
 			}
 		}
+		if len(body) > wire.BodyBytes {
+			return errNoDelimiter
+		}
 		select {
-		case parts <- part:
+		case parts <- part{number, body}:
 		case <-ctx.Done():
 			return context.Canceled
 		}
 	}
 	if errors.Is(scanner.Err(), bufio.ErrTooLong) {
-		return fail.Usage("no delimiter found within 1 MiB, the maximum message size with --delimiter")
+		return errNoDelimiter
 	}
 	return scanner.Err()
 }
 
-// firstLine returns the first line of a text without its byte-order mark, and tells if its end is not the delimiter.
-func (e *sendEach) firstLine(line []byte) ([]byte, error) {
+// trimLine returns a line without what an editor has added to it. Lines are bodies, so they are not decoded.
+func (e *sendEach) trimLine(number int, line []byte) ([]byte, error) {
+	if string(e.delimiter) == "\n" {
+		line = bytes.TrimSuffix(line, []byte("\r"))
+	}
+	if number > 1 {
+		return line, nil
+	}
+	line, isUTF16 := textfile.CutMark(line)
 	switch {
-	case bytes.HasPrefix(line, []byte{0xff, 0xfe}), bytes.HasPrefix(line, []byte{0xfe, 0xff}):
-		return nil, fail.Usage("the input is UTF-16 and cannot be split into lines: convert it to UTF-8")
-	case len(e.delimiter) == 1 && bytes.ContainsRune(line, '\r'):
-		e.Out.Say(`the first line contains a \r, which is sent as part of the message: for Windows line endings, ` +
-			`use --delimiter '\r\n'`)
+	case isUTF16:
+		return nil, fail.Usage("the input is UTF-16 and cannot be split into lines: save it as UTF-8")
+	case string(e.delimiter) == "\n" && bytes.ContainsRune(line, '\r'):
+		e.Out.Say(`the first line contains a \r, which is sent as part of the message: if the lines end with it, ` +
+			`use --delimiter '\r'`)
 	case bytes.ContainsRune(line, '\n'):
 		e.Out.Say(`the first message contains several lines: if the lines end without \r, use --delimiter '\n'`)
 	}
-	return bytes.TrimPrefix(line, []byte("\ufeff")), nil
+	return line, nil
 }

@@ -1,7 +1,7 @@
 // Where a certificate or a private key comes from: a file, or the program.
-import { readFileSync } from 'node:fs'
+import { textOf } from '../../internal/text.js'
 import { usual } from '../error.js'
-import { readSecret, stamp } from '../files/disk.js'
+import { readBytes, readSecret, stamp } from '../files/disk.js'
 
 /** Text in PEM format, or a function that returns the current text. It is called often, so it must be quick. */
 export type PemValue = string | Uint8Array | (() => string | Uint8Array)
@@ -19,12 +19,12 @@ export const pemFile = (path: string, secret = false): Pem => ({
   name: path,
   path,
   stamp: () => stamp(path),
-  read: () => (secret ? readSecret(path) : readFileSync(path)).toString(),
+  read: () => textOf(path, secret ? readSecret(path) : readBytes(path)),
 })
 
 export function pemOption(name: string, value: PemValue): Pem {
   const check = (text: unknown): string => {
-    if (typeof text === 'string' || text instanceof Uint8Array) return Buffer.from(text).toString()
+    if (typeof text === 'string' || text instanceof Uint8Array) return textOf(`the option ${name}`, Buffer.from(text))
     throw usual('bad_request', `the option ${name} must be PEM text, or a function that returns it without a promise`)
   }
   const fixed = typeof value === 'function' ? undefined : check(value)

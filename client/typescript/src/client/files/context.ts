@@ -1,8 +1,10 @@
 // context.toml, and the identity that it names.
-import { existsSync, lstatSync, readFileSync, readlinkSync, realpathSync } from 'node:fs'
+import { existsSync, lstatSync, readlinkSync, realpathSync } from 'node:fs'
 import { homedir } from 'node:os'
 import { dirname, isAbsolute, join, resolve } from 'node:path'
 import { Identity } from '../../envelope/index.js'
+import { PASSPHRASE_MAX } from '../../internal/limits.js'
+import { textOf } from '../../internal/text.js'
 import { asError, SealMQError } from '../error.js'
 import {
   checkComplete,
@@ -13,7 +15,7 @@ import {
   partOf,
   readCredentialsText,
 } from './credentials.js'
-import { readIfThere, readSecret, stamp } from './disk.js'
+import { readBytes, readIfThere, readSecret, stamp } from './disk.js'
 import { isSecret, mayBeSecret } from './misplaced.js'
 import { parseTOML } from './toml.js'
 
@@ -56,8 +58,8 @@ export function readContext(path: string): Context {
     const hint = 'Set the option context or SEALMQ_CONTEXT. To start a development cluster, run: sealmq dev'
     throw new SealMQError('config', `there is no context at ${path}`, { hint })
   }
-  const bytes = readFileSync(path)
-  const context = isCredentials(bytes.toString())
+  const bytes = readBytes(path)
+  const context = isCredentials(textOf(path, bytes))
     ? contextInCredentials(path, readCredentialsText(path))
     : parseContext(path, bytes, (named) => resolveBeside(path, named))
   return { ...context, path: resolve(path) }
@@ -89,19 +91,17 @@ function resolveBeside(context: string, named: string): string {
 }
 
 function parseContext(label: string, bytes: Buffer, locate: (named: string) => string): Context {
-  const [root, ...tables] = parseTOML(label, bytes)
-  const beside = (key: string) => locate(root.text(key, /^[^\t\n\r]+$/, 'a path, with / or \\\\ for \\'))
+  const root = parseTOML(label, bytes)
+  const beside = (key: string) => locate(root.text(key, /^\P{Cc}+$/u, 'a path, with / or \\\\ for \\'))
   root.version(1)
   root.text('name')
   const cluster = root.text('cluster', /^[0-9a-f]{32}$/, 'an id of 32 hexadecimal digits in lower case')
   const context: Context = { path: '', cluster, ca: beside('ca'), identity: beside('identity'), nodes: new Map() }
   if (root.values.has('address')) context.nodes.set(ANY_NODE, root.text('address', ADDRESS, AN_ADDRESS))
+  const nodes = root.table('nodes')
   root.done()
-  for (const t of tables) {
-    if (t.path.join('.') !== 'nodes') t.fail(`unknown table ${t.path.join('.')}`)
-    if (t.values.has(ANY_NODE)) t.fail('the name of a node is empty')
-    for (const node of t.values.keys()) context.nodes.set(node, t.text(node, ADDRESS, AN_ADDRESS))
-  }
+  if (nodes.values.has(ANY_NODE)) nodes.fail('the name of a node is empty')
+  for (const node of nodes.values.keys()) context.nodes.set(node, nodes.text(node, ADDRESS, AN_ADDRESS))
   return context.nodes.size ? context : root.fail('the context lists no nodes')
 }
 
@@ -135,7 +135,7 @@ export async function readIdentity(dir: string, passphrase?: string | Uint8Array
 export const passphraseOf = (passphrase?: string | Uint8Array) => (): Buffer =>
   passphrase === undefined ? givenPassphrase() : Buffer.from(passphrase)
 
-/** What an editor adds does not count: a byte order mark, and newlines at the end. */
+/** Returns the bytes of the file, from which `Identity.open` takes the passphrase. */
 function givenPassphrase(): Buffer {
   const path = process.env.SEALMQ_PASSPHRASE_FILE
   if (!path) {
@@ -146,6 +146,5 @@ function givenPassphrase(): Buffer {
     const hint = 'Set it to the path of a file, and not to the passphrase' // Nothing tells one from the other.
     throw new SealMQError('config', 'cannot find the file that SEALMQ_PASSPHRASE_FILE names', { hint })
   }
-  const text = readSecret(path, 4096).toString('latin1')
-  return Buffer.from(text.replace(/^\xef\xbb\xbf|[\r\n]+$/g, ''), 'latin1')
+  return readSecret(path, PASSPHRASE_MAX)
 }

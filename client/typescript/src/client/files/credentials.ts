@@ -3,6 +3,7 @@ import { createHash } from 'node:crypto'
 import { statSync } from 'node:fs'
 import { join } from 'node:path'
 import { EMPTY, Reader } from '../../internal/bytes.js'
+import { textOf } from '../../internal/text.js'
 import { SealMQError } from '../error.js'
 import { isReadOnly, makeDir, readSecret, stamp } from './disk.js'
 
@@ -62,7 +63,7 @@ export function checkComplete(label: string, parts: Parts): void {
 /** Returns one of the parts that `checkComplete` requires. */
 export const partOf = (parts: Parts, name: string): Buffer => parts.get(name) ?? EMPTY
 
-export const readCredentialsText = (path: string): string => readSecret(path, MAX_BYTES).toString()
+export const readCredentialsText = (path: string): string => textOf(path, readSecret(path, MAX_BYTES))
 
 /**
  * Returns the directory in which a client keeps what it learns, if the file has one. With `create`, the directory is

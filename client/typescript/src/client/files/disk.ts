@@ -20,6 +20,7 @@ import {
   writeFileSync,
 } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
+import { TEXT_FILE_MAX } from '../../internal/limits.js'
 import { shellWord } from '../error.js'
 
 export const errno = (e: unknown): string => (e as NodeJS.ErrnoException | undefined)?.code ?? ''
@@ -76,12 +77,16 @@ export const howToProtect = (path: string, mode: string): string =>
         'with Docker or Compose: chmod o-rwx on the host)'
     : `run: chmod ${mode} ${shellWord(path)}`
 
-export function readSecret(path: string, limit = 1 << 20): Buffer {
+/** Reads a file that only its owner may use. */
+export const readSecret = (path: string, limit?: number): Buffer => readBytes(path, limit, true)
+
+/** Reads a regular file, unless it has more than `limit` bytes. */
+export function readBytes(path: string, limit = TEXT_FILE_MAX, secret = false): Buffer {
   const fd = openSync(path, 'r')
   try {
     const s = fstatSync(fd)
     if (!s.isFile()) throw new Error(`${path} is not a regular file`)
-    if (isExposed(path, s)) throw new Error(`${path} can be read by others; ${howToProtect(path, '600')}`)
+    if (secret && isExposed(path, s)) throw new Error(`${path} can be read by others; ${howToProtect(path, '600')}`)
     if (s.size > limit) throw new Error(`${path} is larger than ${limit} bytes`)
     return readFileSync(fd)
   } finally {

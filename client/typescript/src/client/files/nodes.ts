@@ -1,11 +1,11 @@
 // nodes.toml, which lists the nodes that the cluster last named. With it, a client finds its cluster after a restart
 // even if all nodes of its context have been replaced. Go programs read and write the same file.
-import { readFileSync, statSync } from 'node:fs'
+import { statSync } from 'node:fs'
 import { join } from 'node:path'
 import { ignore, Turn } from '../wait.js'
 import { ADDRESS, ANY_NODE, type Context } from './context.js'
-import { replace } from './disk.js'
-import { parseTOML, quote, TOML_MAX } from './toml.js'
+import { readBytes, replace } from './disk.js'
+import { parseTOML, quote } from './toml.js'
 
 /** Addresses by node name. */
 export type Addresses = ReadonlyMap<string, string>
@@ -34,9 +34,9 @@ export class SavedNodes {
 
   #read(): Addresses {
     const nodes = new Map<string, string>()
-    const file = statSync(this.#path)
-    if (!file.isFile() || file.size > TOML_MAX) return nodes
-    const [root, table] = parseTOML(this.#path, readFileSync(this.#path))
+    if (!statSync(this.#path).isFile()) return nodes // Opening a pipe would wait for its writer.
+    const root = parseTOML(this.#path, readBytes(this.#path))
+    const table = root.table('nodes')
     root.version(1)
     if (root.text('cluster') !== this.#context.cluster) return nodes
     for (const name of table.values.keys()) {

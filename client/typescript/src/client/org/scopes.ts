@@ -1,10 +1,10 @@
 // Other organisations, each of which is the authority for a scope of names: orgs.toml and the option `organisations`.
-import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { checkKey } from '../../envelope/suite.js'
 import { isZero, unhex } from '../../internal/bytes.js'
 import { isPattern, matches } from '../../wire/index.js'
 import { only } from '../error.js'
+import { readBytes } from '../files/disk.js'
 import { parseTOML } from '../files/toml.js'
 
 /**
@@ -66,7 +66,7 @@ export function readScopes(dir: string): Scope[] {
   const path = join(dir, 'orgs.toml')
   let bytes: Buffer
   try {
-    bytes = readFileSync(path) // it has only public keys, so others may read it
+    bytes = readBytes(path) // it has only public keys, so others may read it
   } catch (e) {
     if ((e as NodeJS.ErrnoException).code === 'ENOENT') return []
     throw e
@@ -75,17 +75,17 @@ export function readScopes(dir: string): Scope[] {
 }
 
 export function parseScopes(path: string, bytes: Buffer): Scope[] {
-  const [root, ...tables] = parseTOML(path, bytes)
+  const root = parseTOML(path, bytes)
   root.version(1)
+  const scopes = root.table('names')
   root.done()
   const all: Scope[] = []
-  for (const t of tables) {
-    if (t.path.length !== 2 || t.path[0] !== 'names') t.fail('unknown table: only [names."SCOPE"] is allowed')
+  for (const [names, t] of scopes.tables()) {
     const key = t.text('key', KEY, '64 hexadecimal digits')
     const since = new Date(t.text('since', TIME, 'a time such as 2027-01-31T18:00:00Z'))
     t.done()
     try {
-      all.push(checkScope({ names: t.path[1], key, since }, all))
+      all.push(checkScope({ names, key, since }, all))
     } catch (e) {
       t.fail((e as Error).message)
     }

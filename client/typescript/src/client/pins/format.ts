@@ -27,24 +27,23 @@ export function formatPins(all: Pinned): string {
 }
 
 export function readPins(all: Pinned, file: string, bytes: Buffer): void {
-  const [root, ...tables] = parseTOML(file, bytes)
+  const root = parseTOML(file, bytes)
   root.version(1)
+  const [pins, owners] = [root.table('pin'), root.table('mailbox')]
   root.done()
-  for (const t of tables) {
-    const [kind, name] = t.path
-    if (name && kind === 'pin') {
-      const { key, at } = readSighting(t, 'key', 'first_seen')
-      const offered = t.values.has('offered') ? readSighting(t, 'offered', 'offered_at') : undefined
-      if (offered?.key === key) t.fail('offered must differ from the pinned key')
-      all.pins.set(name, { ...newPin(name, key, '', at), offered, offers: withOffer([], offered?.key) })
-    } else if (name && kind === 'mailbox') {
-      all.setOwner(name, t.text('owner', /./, 'a name'))
-      const owner = all.owners.get(name)!
-      if (t.values.has('offered')) owner.offered = t.text('offered')
-      if (owner.offered === owner.name) t.fail('owner and offered must be different names')
-    } else {
-      t.fail(`unknown table ${t.path.join('.')}`)
-    }
+  if (pins.values.has('') || owners.values.has('')) root.fail('the name of a table is empty')
+  for (const [name, t] of pins.tables()) {
+    const { key, at } = readSighting(t, 'key', 'first_seen')
+    const offered = t.values.has('offered') ? readSighting(t, 'offered', 'offered_at') : undefined
+    if (offered?.key === key) t.fail('offered must differ from the pinned key')
+    all.pins.set(name, { ...newPin(name, key, '', at), offered, offers: withOffer([], offered?.key) })
+    t.done()
+  }
+  for (const [name, t] of owners.tables()) {
+    all.setOwner(name, t.text('owner', /./, 'a name'))
+    const owner = all.owners.get(name)!
+    if (t.values.has('offered')) owner.offered = t.text('offered')
+    if (owner.offered === owner.name) t.fail('owner and offered must be different names')
     t.done()
   }
 }

@@ -3,10 +3,10 @@
 import { randomBytes } from 'node:crypto'
 import { crc32 } from 'node:zlib'
 import { EMPTY, hex, isZero, Reader, sha256, Writer } from '../../internal/bytes.js'
+import { PINS_FILE_MAX } from '../../internal/limits.js'
 import { MINUTE, SECOND } from '../../internal/time.js'
 import { SealMQError } from '../error.js'
 import type { Emit } from '../events.js'
-import { TOML_MAX } from '../files/toml.js'
 import { Conflict, type Storage, StorageFailed, type Values, withStorage } from '../storage.js'
 import { ignore, Turn } from '../wait.js'
 import { formatPins, formatSeen, readAppended, readPins, readSeen } from './format.js'
@@ -55,7 +55,7 @@ function parseHead(bytes: Buffer): Head {
 /** It begins with random bytes, so that deleting a base never hits a later one. */
 function formatBase(all: Pinned): Buffer {
   const toml = Buffer.from(formatPins(all))
-  if (toml.length > TOML_MAX) throw new SealMQError('config', 'the pins would be too large: remove some')
+  if (toml.length > PINS_FILE_MAX) throw new SealMQError('config', 'the pins would be too large: remove some')
   return new Writer().put(randomBytes(16)).bytes(toml).put(formatSeen(all)).done()
 }
 
@@ -63,7 +63,7 @@ function parsePins({ head, base }: Saved): Pinned {
   const all = new Pinned()
   if (base.length) {
     const r = new Reader(base.subarray(16))
-    readPins(all, baseName(head), r.take(r.count(TOML_MAX)))
+    readPins(all, baseName(head), r.take(r.count(PINS_FILE_MAX)))
     readSeen(all, r.take(r.left))
   }
   readAppended(all, head.entries)

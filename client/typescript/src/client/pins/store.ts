@@ -1,13 +1,12 @@
 // Keeps the pins in step with their files, which other processes change too.
 import { appendFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { SEEN_MAX } from '../../internal/limits.js'
+import { PINS_FILE_MAX, SEEN_MAX } from '../../internal/limits.js'
 import { SECOND } from '../../internal/time.js'
 import { asError, SealMQError } from '../error.js'
 import type { Emit } from '../events.js'
 import { isReadOnly, readIfThere, replace, stamp } from '../files/disk.js'
 import { Locked, PATIENCE, retryLocked, tryLock } from '../files/lock.js'
-import { TOML_MAX } from '../files/toml.js'
 import { ignore, Turn } from '../wait.js'
 import { learnPin, listPins, NO_KEY } from './combine.js'
 import { formatPins, formatSeen, readAppended, readPins, readSeen } from './format.js'
@@ -193,7 +192,7 @@ export class Pins implements PinStore {
   /** pins.toml is written first and read last: so nobody misses a pin on its way from one file to the other. */
   #replace(): void {
     const toml = Buffer.from(formatPins(this.#all))
-    if (toml.length > TOML_MAX) throw new Error(`${this.#toml} would be too large: remove some pins`)
+    if (toml.length > PINS_FILE_MAX) throw new Error(`${this.#toml} would be too large: remove some pins`)
     replace(this.#toml, toml)
     replace(this.#seen, formatSeen(this.#all))
     this.#stamp = this.#stampNow()
@@ -219,7 +218,7 @@ export class Pins implements PinStore {
 
   #load(): Pinned {
     const all = new Pinned()
-    const [seen, toml] = [readIfThere(this.#seen, SEEN_MAX), readIfThere(this.#toml, TOML_MAX)]
+    const [seen, toml] = [readIfThere(this.#seen, SEEN_MAX), readIfThere(this.#toml, PINS_FILE_MAX)]
     if (toml) readPins(all, this.#toml, toml)
     try {
       this.#appendable = seen !== undefined && readSeen(all, seen)

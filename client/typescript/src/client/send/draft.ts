@@ -1,6 +1,7 @@
 // A message as the program has given it, checked and copied.
 import { type Content, compressed, LIFE_MAX, type SharedBody } from '../../envelope/index.js'
 import { idempotencyKeyOf } from '../../envelope/step.js'
+import { KEY_MAX } from '../../internal/limits.js'
 import { MINUTE } from '../../internal/time.js'
 import { type Fields, type Input, isName, type Link, PRIORITIES, type Priority } from '../../wire/index.js'
 import type { Caller } from '../caller.js'
@@ -195,6 +196,8 @@ export function draft(nodes: Nodes, body: Body, o: SendOptions, traceHeaders?: R
   const headers = checkHeaders(o.headers)
   if (o.step !== undefined && o.key !== undefined)
     throw usual('bad_request', 'a step has its own idempotency key, so it cannot use the option key')
+  if (o.key !== undefined && Buffer.byteLength(o.key) > KEY_MAX)
+    throw usual('bad_request', `the idempotency key has ${Buffer.byteLength(o.key)} bytes, but the limit is ${KEY_MAX}`)
   const content: Content = {
     body: copyBody('a body', body),
     sent: BigInt(Date.now()),
