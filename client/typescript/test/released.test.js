@@ -12,7 +12,15 @@ function namesInManual() {
   const docs = new URL('../../../docs/', import.meta.url)
   const pages = readdirSync(docs, { recursive: true }).filter((page) => /^(?!internals).*\.md$/.test(page))
   const texts = [...pages, '../README.md', '../client/typescript/README.md'].map((p) => readFileSync(new URL(p, docs)))
-  return new Set(texts.flatMap((text) => `${text}`.match(/```.*?```|`[^`]+`/gs)?.join().match(/\w+/g) ?? []))
+  return new Set(
+    texts.flatMap(
+      (text) =>
+        `${text}`
+          .match(/```.*?```|`[^`]+`/gs)
+          ?.join()
+          .match(/\w+/g) ?? [],
+    ),
+  )
 }
 
 /** Returns the lines whose export or member the manual shows. No guide uses `sealmq/wire`. */
@@ -35,7 +43,13 @@ function checkReleased(name, lines) {
   const promised = readFileSync(file, 'utf8').split(/\r?\n/).filter(Boolean)
   const missing = promised.filter((line) => !present.has(line))
   assert.deepEqual(missing, [])
-  if (process.env.SEALMQ_RELEASE) writeFileSync(file, `${selectShown([...present]).sort().join('\n')}\n`)
+  if (process.env.SEALMQ_RELEASE)
+    writeFileSync(
+      file,
+      `${selectShown([...present])
+        .sort()
+        .join('\n')}\n`,
+    )
   else assert.ok(promised.length > 0)
 }
 

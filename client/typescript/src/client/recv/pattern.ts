@@ -3,7 +3,7 @@
 import { HOUR, MINUTE } from '../../internal/time.js'
 import { isPattern } from '../../wire/index.js'
 import type { Connection } from '../conn/connection.js'
-import { about, asError, badPattern, SealMQError, withOutcome } from '../error.js'
+import { about, asError, badPattern, type SealMQError, withOutcome } from '../error.js'
 import { renewKeys } from '../keys/renewal.js'
 import { ignore, Shared, within } from '../wait.js'
 import { type Feed, type Sink, stay } from './feed.js'
@@ -126,4 +126,3 @@ export class PatternFeed implements Feed {
     await stay(this.sink, attempt, (e) => withOutcome(asError(e), false))
   }
 }
-
