@@ -43,7 +43,7 @@ func TestConfigErrorsNameTheSetting(t *testing.T) {
 		"\ufeff" + strings.ReplaceAll(trial, "\n", "\r\n"):                      "",
 		public + "proxies = [\"10.0.0.1\"]\nproxy_header = \"X-Forwarded-For\"": "",
 		"":                                                        "url is missing",
-		"url = 1":                                                 "line 1",
+		"url = 1":                                                 "line 1: the value of url has",
 		`url = "https://192.0.2.1"`:                               "url must have a host name, because passkeys",
 		`url = "https://[2001:db8::1]"`:                           "url must have a host name, because passkeys",
 		`url = "https://müller.example"`:                          "url must have a host name of ASCII",

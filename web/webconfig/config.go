@@ -59,7 +59,7 @@ func Parse(path string, text []byte) (*Config, error) {
 	if err := toml.Unmarshal(text, c); err != nil {
 		if wrong, is := errors.AsType[*toml.DecodeError](err); is {
 			line, _ := wrong.Position()
-			err = fmt.Errorf("line %d: the value has the wrong type for its setting", line)
+			err = fmt.Errorf("line %d: the value of %.100s has the wrong type", line, strings.Join(wrong.Key(), "."))
 		}
 		return nil, err
 	}

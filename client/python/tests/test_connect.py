@@ -276,3 +276,9 @@ def test_bad_urls(connect, billing_file):
     assert "secret" not in refuse(connect, "invalid", url="http://user:secret@127.0.0.1:7480", token=TOKEN)
     refuse(connect, "token", url="http://127.0.0.1:7480")
     refuse(connect, "own credentials", billing_file, url="http://127.0.0.1:7480", token=TOKEN)
+
+
+def test_ca_file_that_tls_cannot_read_is_refused_by_name(connect, tmp_path):
+    ca_file = tmp_path / "ca.crt"
+    ca_file.write_text("-----BEGIN CERTIFICATE-----\n", encoding="utf-16")
+    refuse(connect, "ca.crt contains no PEM certificate", url="https://127.0.0.1:1", token=TOKEN, ca_file=ca_file)

@@ -114,6 +114,8 @@ func ReadEnvironment(path string) (lines []byte, err error) {
 	}
 	for i, line := range strings.Split(string(text), "\n") {
 		switch line = strings.TrimPrefix(strings.TrimSpace(line), "export "); {
+		case strings.Contains(line, "\r"): // It would hide the variables behind a comment.
+			return nil, fail.Usage("%s:%d: save the file with lines that end in LF or CRLF", path, i+1)
 		case line == "" || line[0] == '#':
 		case trailingComment.MatchString(line):
 			return nil, fail.Usage("%s:%d: put the comment on its own line, or the value in quotes", path, i+1)

@@ -14,7 +14,7 @@ func TestReadEnvironment(t *testing.T) {
 
 		"A=secret # note": "", "secret": "", "A=secret\rB=1": "", "": "",
 
-		"\xff\xfeA\x00=\x001\x00\r\x00\n\x00": "A=1\n", "A=secret\xe4": "",
+		"\xff\xfeA\x00=\x001\x00\r\x00\n\x00": "A=1\n", "A=secret\xe4": "", "# note\rA=secret\nB=1": "",
 
 		// systemd would add the next line to these values.
 		"A=\"secret\nB=1": "", "A= 'secret\nB=1": "", `A="secret\"`: "", `A='a'"secret`: "", "A=secret\\\nB=1": "",

@@ -73,7 +73,7 @@ Nodes can see the priority. It cannot be combined with an ordering key.
 With --delimiter, the input is split into messages of up to 1 MiB, and each is sent as
 soon as it is complete. With --dedup-key KEY, the messages get the keys KEY/1, KEY/2 and
 so on, so you can resend the same input after a failure. Steps are numbered likewise.
-With '\n', a line may also end in \r\n. With '\n' or '\r\n', empty lines keep their
+With '\n', a line may also end in \r\n. With '\n' or '\r\n', blank lines keep their
 numbers but are not sent, and a byte-order mark at the start is removed.
 
 With --reply, the command waits for a reply in the mailbox that has your name, or in the
@@ -621,7 +621,7 @@ type sendEach struct {
 
 // A part is the body of one message in the input.
 type part struct {
-	number int // its position, which also counts the empty lines before it
+	number int // its position, which also counts the blank lines before it
 	body   []byte
 }
 
@@ -725,9 +725,11 @@ var errNoDelimiter = fail.Usage("no delimiter found within 1 MiB, the maximum me
 // split passes on the parts of the input without their delimiters. The last one needs none.
 func (e *sendEach) split(ctx context.Context, input io.Reader, parts chan<- part) error {
 	scanner, end := bufio.NewScanner(input), e.delimiter
+	isLines, hasDelimiter := string(end) == "\n" || string(end) == "\r\n", false
 	scanner.Buffer(make([]byte, 64<<10), wire.BodyBytes+len(end)+len("\r"))
 	scanner.Split(func(data []byte, last bool) (int, []byte, error) {
 		if body, _, found := bytes.Cut(data, end); found {
+			hasDelimiter = true
 			return len(body) + len(end), body, nil
 		}
 		if last && len(data) > 0 && scanner.Err() == nil {
@@ -737,11 +739,11 @@ func (e *sendEach) split(ctx context.Context, input io.Reader, parts chan<- part
 	})
 	for number := 1; scanner.Scan(); number++ {
 		body := bytes.Clone(scanner.Bytes())
-		if string(end) == "\n" || string(end) == "\r\n" {
+		if isLines {
 			var err error
-			if body, err = e.trimLine(number, body); err != nil {
+			if body, err = e.trimLine(number, body, hasDelimiter); err != nil {
 				return err
-			} else if len(body) == 0 {
+			} else if len(bytes.Trim(body, " \t")) == 0 {
 				continue
 			}
 		}
@@ -761,7 +763,7 @@ func (e *sendEach) split(ctx context.Context, input io.Reader, parts chan<- part
 }
 
 // trimLine returns a line without what an editor has added to it. Lines are bodies, so they are not decoded.
-func (e *sendEach) trimLine(number int, line []byte) ([]byte, error) {
+func (e *sendEach) trimLine(number int, line []byte, hasDelimiter bool) ([]byte, error) {
 	if string(e.delimiter) == "\n" {
 		line = bytes.TrimSuffix(line, []byte("\r"))
 	}
@@ -769,14 +771,14 @@ func (e *sendEach) trimLine(number int, line []byte) ([]byte, error) {
 		return line, nil
 	}
 	line, isUTF16 := textfile.CutMark(line)
-	switch {
+	switch hasBreak := bytes.ContainsAny(line, "\r\n"); {
 	case isUTF16:
 		return nil, fail.Usage("the input is UTF-16 and cannot be split into lines: save it as UTF-8")
-	case string(e.delimiter) == "\n" && bytes.ContainsRune(line, '\r'):
-		e.Out.Say(`the first line contains a \r, which is sent as part of the message: if the lines end with it, ` +
-			`use --delimiter '\r'`)
-	case bytes.ContainsRune(line, '\n'):
-		e.Out.Say(`the first message contains several lines: if the lines end without \r, use --delimiter '\n'`)
+	case hasBreak && !hasDelimiter:
+		return nil, fail.Usage(`no line of the input ends with the delimiter: use --delimiter '\n' for lines that ` +
+			`end in LF, or '\r' for lines that end in CR`)
+	case hasBreak:
+		e.Out.Say(`the first message contains a line break that is not the delimiter, and is sent with it`)
 	}
 	return line, nil
 }
