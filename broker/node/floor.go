@@ -75,8 +75,8 @@ func (g *Group) raiseIfLeading(levels map[string]uint8) {
 	n := g.node
 	if err := g.checkElected(); err != nil {
 		if leader := g.Leader(); leader != "" && leader != n.o.Node && time.Since(n.opened) > silentAfter {
-			n.repeated.Warn("this node serves no mail until the leader of a group raises its feature level; upgrade "+
-				"that node, or run: sealmq upgrade finish", "group", g.id, "leader", leader)
+			n.repeated.Warn("this node serves no mail until the leader of a group is upgraded too",
+				"group", g.id, "leader", leader)
 		}
 		return
 	}

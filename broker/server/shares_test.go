@@ -322,9 +322,10 @@ func TestGrantLimits(t *testing.T) {
 // A repetition is free, and storing a second message under the same id is not.
 func TestRatesCountRepetitionsOnce(t *testing.T) {
 	n := newFakeNode(t)
-	n.control.apply(t, &machine.GrantLimited{GrantAdd: *grantTo("*", machine.ActionSend, "*"), Limits: storage.GrantLimits{
-		Messages: storage.Rate{Count: 3, PerSeconds: 86400}, Bytes: storage.Rate{Count: 1000, PerSeconds: 86400},
-	}})
+	n.control.apply(t,
+		&machine.GrantLimited{GrantAdd: *grantTo("*", machine.ActionSend, "*"), Limits: storage.GrantLimits{
+			Messages: storage.Rate{Count: 3, PerSeconds: 86400}, Bytes: storage.Rate{Count: 1000, PerSeconds: 86400},
+		}})
 	s, box, other := n.server(), &storage.Mailbox{Name: "box"}, &storage.Mailbox{Name: "other", ID: [16]byte{1}}
 	stored, full := wire.SendRun{Count: 1}, wire.SendRun{Count: 1, Code: wire.CodeFull}
 	duplicate := wire.SendRun{Count: 1, Duplicate: true}

@@ -197,9 +197,9 @@ var CannotStore = map[string]*Error{
 func BelowFloor(level int) *Error {
 	return &Error{
 		Exit: ExitConflict, Code: string(client.CodePreconditionFailed),
-		Message: fmt.Sprintf("the cluster is at feature level %d, and a rolling upgrade needs %d. With the previous "+
-			"release, first run: sealmq upgrade finish --yes. With an older one, stop and start all nodes together",
-			level, release.FloorLevel),
+		Message: fmt.Sprintf("the cluster is at feature level %d, and a rolling upgrade needs %d. Nodes from before "+
+			"the previous release must stop and start together. With the previous release, give up the rollback "+
+			"to an earlier one: sealmq upgrade finish --yes", level, release.FloorLevel),
 	}
 }
 

@@ -213,7 +213,7 @@ var arrows = map[string][]string{
 		"internal/sys/throttle", "internal/tracecontext",
 	},
 	"client/admin": {
-		"client/internal/transport", "internal/audit", "internal/backup/exactness",
+		"client/internal/transport", "internal/audit", "internal/backup/exactness", "internal/release",
 	},
 	"client/clienttest": {"client/handlertest", "test/harness"},
 	"client/conformance": {
@@ -294,7 +294,7 @@ var arrows = map[string][]string{
 	},
 	"broker/restore": {
 		"broker/internal/backups", "broker/internal/bodies", "broker/internal/datadir", "broker/internal/disks",
-		"broker/internal/headers",
+		"broker/internal/headers", "internal/release",
 	},
 	"broker/server": {
 		"broker/internal/census", "broker/internal/names", "broker/internal/quotas", "broker/internal/receipts",

@@ -19,6 +19,9 @@ import (
 // namesALevel matches the expressions that are taken for feature levels.
 var namesALevel = regexp.MustCompile(`(?i)level\w*(\(\))?$`)
 
+// otherNumbers have such names, but are the floor itself and the number of an option.
+var otherNumbers = []string{"FloorLevel", "statusLevel"}
+
 // Nodes serve mail only from the floor on. The lower levels concern the state machine, which replays them, its table of
 // settings, and sealmq recover, which works on rows that no leader has raised.
 func TestOnlyReplayAndRecoverKnowTheLevelsBelowTheFloor(t *testing.T) {
@@ -64,7 +67,7 @@ func findOldLevel(n ast.Node, constants []string) string {
 		}
 	case *ast.ValueSpec:
 		for i, value := range n.Values {
-			if isOldLevel(n.Names[i], value) && n.Names[i].Name != "FloorLevel" {
+			if isOldLevel(n.Names[i], value) && !slices.Contains(otherNumbers, n.Names[i].Name) {
 				return n.Names[i].Name
 			}
 		}

@@ -17,53 +17,47 @@ var (
 	codeSpan  = regexp.MustCompile("`[^`]*`")
 	link      = regexp.MustCompile(`\[[^\]]*\]\(([^)\s]+)\)`)
 	heading   = regexp.MustCompile(`(?m)^#+ +(.+)$`)
-	// keptAnchor keeps the links to a heading working after the heading has moved or changed.
-	keptAnchor = regexp.MustCompile(`<a id="([^"]+)"></a>`)
+	// namedPage is a page of the manual to which a program, a package or a manifest sends its users.
+	namedPage = regexp.MustCompile(`\bdocs/[\w/-]+\.md(#[\w-]+)?`)
 )
 
-// releasedLinks are the places that released programs, packages and manifests send their users to.
-var releasedLinks = []string{
-	"docs/CONCEPTS.md", "docs/FORMATS.md#sealing", "docs/INSTALL.md", "docs/NAMES.md#no-first-contact",
-	"docs/PROTOCOL.md", "docs/WORKERS.md#fair-shares", "docs/deploy/Containerfile", "docs/guides/receipts.md",
-	"docs/operating/backups.md#the-recovery-kit", "docs/operating/install.md", "docs/operating/organisation.md",
-	"docs/operating/security-audit.md", "docs/operating/sidecar.md", "docs/operating/web-deploy.md",
-	"docs/reference/compatibility.md", "docs/reference/limits.md",
-	"docs/operating/access-control.md#a-lost-identity", "docs/operating/access-control.md#a-stolen-credentials-file",
-	"docs/operating/access-control.md#revoke-access", "docs/operating/ca-machine.md", "docs/operating/console.md",
-	"docs/operating/disaster-recovery.md#a-lost-group", "docs/operating/hsm.md", "docs/operating/kubernetes.md",
-	"docs/reference/addresses.md", "docs/reference/backups.md#requests-and-memory", "docs/reference/errors.md",
-	"docs/reference/exports.md#move-an-identity", "docs/reference/hosts.md#the-first-start", "docs/reference/outbox.md",
-	"docs/reference/restore.md", "docs/reference/root-keys.md#credentials", "docs/reference/tracing.md",
-}
+// isShipped matches the sources whose text reaches users.
+var isShipped = regexp.MustCompile(`^(broker|client|cmd|deploy|internal|manage|outbox|sidecar|tools/release|web)/.*\.` +
+	`(go|ts|py|html|ya?ml|txt|sh|service|timer)$`)
 
-// TestLinks checks every link in a Markdown file of this repository that leads to another file or to a heading. It does
-// not check links to other sites.
+// TestLinks checks every link in a Markdown file of this repository that leads to another file or to a heading, and
+// every page that a program names. It does not check links to other sites.
 func TestLinks(t *testing.T) {
 	files := os.DirFS("../..")
 	pages := map[string]page{}
+	var named []string
 	err := fs.WalkDir(files, ".", func(name string, d fs.DirEntry, err error) error {
 		switch {
 		case err != nil:
 			return err
 		case d.IsDir() && (len(name) > 1 && strings.HasPrefix(d.Name(), ".") || isInstalled(d)):
 			return fs.SkipDir
-		case d.IsDir() || path.Ext(name) != ".md":
-			return nil
+		case path.Ext(name) == ".md":
+			text, err := fs.ReadFile(files, name)
+			pages[name] = pageOf(string(text))
+			return err
+		case isShipped.MatchString(name) && !strings.Contains(name, "test"):
+			text, err := fs.ReadFile(files, name)
+			named = append(named, namedPage.FindAllString(string(text), -1)...)
+			return err
 		}
-		text, err := fs.ReadFile(files, name)
-		pages[name] = pageOf(string(text))
-		return err
+		return nil
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	for name := range pages {
 		inIndex := slices.Contains(pages["docs/README.md"].links, strings.TrimPrefix(name, "docs/"))
-		if strings.HasPrefix(path.Dir(name), "docs/") && !inIndex && !slices.Contains(releasedLinks, name) {
+		if strings.HasPrefix(path.Dir(name), "docs/") && !inIndex {
 			t.Errorf("docs/README.md does not list %s", name)
 		}
 	}
-	pages["released programs"] = page{links: releasedLinks}
+	pages["a program"] = page{links: named}
 	followed := 0
 	for name, p := range pages {
 		for _, target := range p.links {
@@ -103,9 +97,6 @@ func pageOf(text string) page {
 			anchor = fmt.Sprintf("%s-%d", anchorOf(h[1]), n)
 		}
 		p.anchors[anchor] = true
-	}
-	for _, a := range keptAnchor.FindAllStringSubmatch(text, -1) {
-		p.anchors[a[1]] = true
 	}
 	for _, l := range link.FindAllStringSubmatch(codeSpan.ReplaceAllString(text, ""), -1) {
 		p.links = append(p.links, l[1])

@@ -50,7 +50,9 @@ func testNodeThatMissedTheStartOfTheAuditLog(t *testing.T) {
 		c.Nodes[name] = o
 	}
 	Check(t, c.Launch("n1", "n2")) // They wait a moment for n3, before they raise their groups.
-	Eventually(t, "fresh grants", func() bool { return c.Node("n1").Control().Fresh() && c.Node("n2").Control().Fresh() })
+	Eventually(t, "fresh grants", func() bool {
+		return c.Node("n1").Control().Fresh() && c.Node("n2").Control().Fresh()
+	})
 	late := "n2"
 	if c.Node("n1").Control().Leader() == late {
 		late = "n1"

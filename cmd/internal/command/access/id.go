@@ -234,8 +234,7 @@ former keys and the keys of its mailboxes. A copy of the files then cannot open 
 message without the passphrase. With --remove, the keys are stored unencrypted again.
 
 Commands prompt for the passphrase. Services, and commands without a terminal, read it
-from the file that $SEALMQ_PASSPHRASE_FILE names, such as a systemd credential. Older
-programs cannot load an encrypted identity: see docs/reference/older-releases.md.
+from the file that $SEALMQ_PASSPHRASE_FILE names, such as a systemd credential.
 
 With a passphrase, only this identity can read the mailbox keys in its keyring directory.
 If you share that directory with a receiver that uses a different identity, that receiver
