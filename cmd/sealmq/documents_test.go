@@ -231,7 +231,8 @@ func sampleDocuments() []api.Document {
 			{Node: "n1", Info: &wire.NodeInfo{Disk: wire.DiskInfo{Room: 5e10, Growth: 4e9, TrendMillis: 864e5}}},
 			{Node: "n2", Info: &wire.NodeInfo{Disk: wire.DiskInfo{Room: 2e10, Growth: -1, TrendMillis: 9e5}}},
 			{Node: "n3", Info: &wire.NodeInfo{Disk: wire.DiskInfo{Total: 1e11, Live: 1e6, Room: 3e10}}}, {Node: "n4"},
-		}, Groups: []admin.GroupStatus{{}, {Group: 1}}}, api.Load{Rate: 100, BodyBytes: 1024, Keep: parse.Day}),
+		}, Groups: []admin.GroupStatus{{}, {Group: 1, Voters: []string{"n1", "n2", "n3", "n4"}}}},
+			api.Load{Rate: 100, BodyBytes: 1024, Keep: parse.Day}),
 		// n1 stores half of the messages, so n2 is the limit although it has more room. n5 stores none.
 		api.CapacityOf(&admin.Status{Nodes: []admin.NodeStatus{
 			{Node: "n1", Info: &wire.NodeInfo{Disk: wire.DiskInfo{Room: 2e10}}},
