@@ -16,6 +16,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/schema"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
@@ -279,8 +280,8 @@ func (a *App) Complete(cmd *cobra.Command, kind, begun string) ([]string, cobra.
 			names = append(names, begun[:strings.LastIndex(begun, ",")+1]+action)
 		}
 	case "SETTING":
-		for _, s := range wire.Settings() {
-			names = append(names, s.String()+"=")
+		for _, s := range schema.Settings {
+			names = append(names, s.Name+"=")
 		}
 		then |= cobra.ShellCompDirectiveNoSpace
 	case "NODE":
