@@ -43,8 +43,7 @@ func (b *Broker) notReadyReason(storing bool) string {
 // Whatever routes clients by the answer asks with for=connections, or it would keep away the receivers that make room
 // on a full disk, and the operator who opens a restored cluster.
 //
-// Whatever stops nodes by the answer adds copies=complete. That is no value of "for", because earlier versions refuse
-// an unknown value, but ignore an unknown parameter.
+// Whatever stops nodes by the answer adds copies=complete.
 func (b *Broker) serveReady(w http.ResponseWriter, r *http.Request) {
 	purpose, copies := r.URL.Query().Get("for"), r.URL.Query().Get("copies")
 	if purpose != "" && purpose != "connections" || copies != "" && copies != "complete" {

@@ -227,10 +227,7 @@ func (c *Client) Request(ctx context.Context, mailbox string, body []byte, opts 
 
 // wantedSessionTime returns how long a session is to last.
 func (c *Client) wantedSessionTime(stage sessionStage) time.Duration {
-	switch stage {
-	case sessionRefused:
-		return minSessionFor
-	case sessionFirst:
+	if stage == sessionFirst {
 		return c.opts.firstFor
 	}
 	return c.opts.SessionFor

@@ -34,7 +34,7 @@ const (
 	CodeBadRequest         Code = "bad_request"         // an argument is invalid
 	CodeInternal           Code = "internal"            // an internal error in the client or a node
 	CodeRateLimited        Code = "rate_limited"        // a grant's rate limit was exceeded; see Error.RetryAfter
-	CodeSessionLimit       Code = "session_limit"       // the sender has too many sessions with the mailbox
+	CodeSessionLimit       Code = "session_limit"       // only nodes below feature level 3 sent it
 	CodePlainRefused       Code = "plain_refused"       // the message is not sealed
 	CodeWrongCluster       Code = "wrong_cluster"       // the node belongs to another cluster
 	CodeUnsupportedVersion Code = "unsupported_version" // client and node have no protocol version in common

@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/fixture"
-	"github.com/sealmq/sealmq/client/internal/transport"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/sys/network"
 	"github.com/sealmq/sealmq/test/sim/simdisk"
@@ -59,8 +58,6 @@ type fakeCluster struct {
 	observed    []observed
 	// sessionWindow is how many sessions the last hello said that its client keeps.
 	sessionWindow int
-	// sessionMinutes is how many minutes the sessions of a mailbox may have left together; 0 means no limit.
-	sessionMinutes int
 	// intercept decides which fault a request meets. If nil, there are no faults.
 	intercept func(r *fakeRequest) fault
 	running   sync.WaitGroup
@@ -128,7 +125,7 @@ func startFake(t testing.TB, nodes int, tcp bool) *fakeCluster {
 func makeFake(nodes int, tcp bool) *fakeCluster {
 	f := &fakeCluster{
 		groups: 3, tcp: tcp, incarn: 7, ttl: 14 * 24 * time.Hour,
-		caps:  transport.RequiredCapabilities,
+		caps:  wire.NodeCapabilities,
 		nodes: map[string]*fakeNode{}, leaders: map[uint16]string{}, boxes: map[string]*fakeBox{},
 		origins: map[[16]byte]wire.Origin{},
 		limits: wire.Limits{

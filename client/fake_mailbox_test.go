@@ -218,14 +218,11 @@ func (b *fakeBox) publish(principal string, m *wire.KeyRecordPublish) wire.Messa
 
 func (b *fakeBox) send(principal string, m *wire.Send) wire.Message {
 	reply := &wire.SendReply{}
-	expired, crowded := map[[16]byte]bool{}, map[[16]byte]bool{}
+	expired := map[[16]byte]bool{}
 	for i := range m.Sessions {
 		if s := &m.Sessions[i]; s.Init != nil {
 			if end := sessionEnd(s.Init); !end.After(b.f.now()) || end.Sub(b.f.now()) > 24*time.Hour+fakeSlack {
 				expired[s.ID] = true
-			} else if b.sessions[s.ID] == nil && b.f.sessionMinutes > 0 &&
-				b.minutesLeft()+minutesUntil(b.f.now(), end) > b.f.sessionMinutes {
-				crowded[s.ID] = true
 			} else {
 				b.sessions[s.ID] = s.Init
 				b.f.origins[s.ID] = wire.Origin{Principal: principal, Lineage: m.Lineage()}
@@ -249,9 +246,6 @@ func (b *fakeBox) send(principal string, m *wire.Send) wire.Message {
 		case expired[item.Header.Session]:
 			reply.Add(wire.SendResult{Code: wire.CodeExpired})
 			continue
-		case crowded[item.Header.Session]:
-			reply.Add(wire.SendResult{Code: wire.CodeSessionLimit})
-			continue
 		case b.sessions[item.Header.Session] == nil ||
 			b.f.now().Sub(sessionEnd(b.sessions[item.Header.Session])) > fakeSlack:
 			reply.Add(wire.SendResult{Code: wire.CodeSessionUnknown})
@@ -264,18 +258,6 @@ func (b *fakeBox) send(principal string, m *wire.Send) wire.Message {
 	}
 	b.pump()
 	return reply
-}
-
-// minutesLeft returns for how long the sessions in the mailbox may still be used, all together.
-func (b *fakeBox) minutesLeft() (total int) {
-	for _, init := range b.sessions {
-		total += minutesUntil(b.f.now(), sessionEnd(init))
-	}
-	return total
-}
-
-func minutesUntil(now, end time.Time) int {
-	return int(min(max(end.Sub(now), 0)+time.Minute-1, time.Hour) / time.Minute)
 }
 
 // fakeSlack is how far clocks may differ.

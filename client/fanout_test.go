@@ -101,7 +101,7 @@ func TestFanoutResolvesMailboxesSideBySide(t *testing.T) {
 // Every attempt fails with the same code.
 func TestFanoutFailsLikeSend(t *testing.T) {
 	for _, code := range []wire.Code{
-		wire.CodeSessionUnknown, wire.CodeSessionLimit, wire.CodeMailboxGone, wire.CodeExpired, wire.CodeClockSkew,
+		wire.CodeSessionUnknown, wire.CodeMailboxGone, wire.CodeExpired, wire.CodeClockSkew,
 		wire.CodeFull, wire.CodeBadRequest, wire.CodeUnsupported, wire.CodeInternal, wire.CodeLeadershipLost,
 	} {
 		synctest.Test(t, func(t *testing.T) {

@@ -330,8 +330,7 @@ func (b *mailbox) openSession(ctx context.Context) (*sendSession, error) {
 	}
 	id, now := b.chooseSender(), b.c.now()
 	stage := b.stage.Load()
-	wanted := b.c.wantedSessionTime(stage)
-	lasts, ahead := b.c.adjustSessionTime(wanted)
+	lasts, ahead := b.c.adjustSessionTime(b.c.wantedSessionTime(stage))
 	s, err := openSendSession(id, known, now, lasts)
 	if err != nil {
 		return nil, err
@@ -339,8 +338,7 @@ func (b *mailbox) openSession(ctx context.Context) (*sendSession, error) {
 	b.warnOfExpiringKeys(known, now)
 	s.endEarlier(now, ahead)
 	s.endBy(keyEnds)
-	s.short = wanted == minSessionFor
-	b.stage.CompareAndSwap(stage, min(stage+1, sessionLater))
+	b.stage.CompareAndSwap(stage, sessionLater)
 	b.setSession(s)
 	if id != b.chooseSender() { // The credentials were replaced meanwhile.
 		b.dropSession(s)
@@ -390,15 +388,6 @@ func (b *mailbox) setSession(s *sendSession) {
 func (b *mailbox) dropSession(s *sendSession) {
 	b.session.CompareAndSwap(s, nil)
 	s.over.Store(true)
-}
-
-// shortenNextSession makes the next message open the shortest session instead of s, for which the mailbox had no
-// capacity.
-func (b *mailbox) shortenNextSession(s *sendSession) {
-	if b.session.Load() == s {
-		b.stage.Store(sessionRefused)
-	}
-	b.dropSession(s)
 }
 
 // String returns what a log may say about the mailbox.

@@ -11,12 +11,11 @@ import (
 
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/client/internal/errs"
-	"github.com/sealmq/sealmq/client/internal/transport"
 	"github.com/sealmq/sealmq/wire"
 )
 
 func TestNodeWithoutACapabilityIsRetriedUntilTheDeadline(t *testing.T) {
-	for rest := uint64(transport.RequiredCapabilities); rest != 0; rest &= rest - 1 {
+	for rest := uint64(wire.NodeCapabilities); rest != 0; rest &= rest - 1 {
 		synctest.Test(t, func(t *testing.T) {
 			f, missing := newFake(t, 3), wire.Capabilities(1)<<bits.TrailingZeros64(rest)
 			f.change(func() { f.caps &^= missing })
@@ -35,7 +34,7 @@ func TestNodeThatGainsItsCapabilitiesIsUsed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake(t, 3)
 		f.change(func() { f.caps = wire.CapLife })
-		time.AfterFunc(5*time.Second, func() { f.change(func() { f.caps = transport.RequiredCapabilities }) })
+		time.AfterFunc(5*time.Second, func() { f.change(func() { f.caps = wire.NodeCapabilities }) })
 		alice, bob := pair(t, f)
 		exchange(t, alice, bob)
 	})

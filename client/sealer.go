@@ -206,7 +206,6 @@ type sendSession struct {
 	form        envelope.Form
 	flags       wire.HeaderFlags
 	over        atomic.Bool // the mailbox no longer uses it: senders must ask for another
-	short       bool        // no shorter one can be opened
 	strict      bool        // the mailbox has order=strict
 	replyOnly   bool        // see pinstore.OwnerClaim
 	envelope.SendSession
@@ -275,13 +274,12 @@ func (s *sendSession) markHeaderLost() {
 	s.offered.Store(nil)
 }
 
-// sessionStage says how long the next session to a mailbox lasts. The mailbox has room for a limited number of sessions
-// of one sender, and a long session takes more of it than a short one.
+// sessionStage says how long the next session to a mailbox lasts. The first one is short, because many
+// senders end soon.
 type sessionStage = int32
 
 const (
-	sessionRefused sessionStage = iota - 1 // there was no room for the last one: the shortest
-	sessionFirst
+	sessionFirst sessionStage = iota
 	sessionLater
 )
 

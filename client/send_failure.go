@@ -2,7 +2,6 @@ package client
 
 import (
 	"errors"
-	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/envelope"
@@ -17,10 +16,6 @@ const fixesMost = 4
 // newSessionAfter is the number of repairs after which a session that the node still does not know is given up. An
 // import may have stored its header, which then belongs to no sender.
 const newSessionAfter = 2
-
-// askForRoomEvery is how long a message waits after a mailbox has rejected even the shortest session. Sessions expire
-// at whole minutes, and many processes may be waiting.
-const askForRoomEvery = time.Second
 
 // A sendDecision is what a failed attempt means for a message.
 type sendDecision struct {
@@ -43,11 +38,10 @@ type sendRepair uint8
 
 // From repairNewSession on, the message must be sealed again.
 const (
-	repairNothing        sendRepair = iota
-	repairSessionHeader             // send the session's header again
-	repairNewSession                // open another session
-	repairShorterSession            // open the shortest possible session
-	repairResolve                   // look up the mailbox again, and open another session
+	repairNothing       sendRepair = iota
+	repairSessionHeader            // send the session's header again
+	repairNewSession               // open another session
+	repairResolve                  // look up the mailbox again, and open another session
 )
 
 // classifyFailure decides what an error means for a message, for senders, fan-outs and uploads alike. e comes from a
@@ -79,10 +73,6 @@ func (p *Pending) classifyFailure(e *Error, box *mailbox, s *sendSession) sendDe
 		d.retry, d.repair = retryNow, repairResolve
 	case code == wire.CodePreconditionFailed && o != nil && o.piece: // the previous piece is retried first
 		d.retry = retryNow
-	case code == wire.CodeSessionLimit && !s.short:
-		d.repair, d.err.Retryable = repairShorterSession, true
-	case code == wire.CodeSessionLimit:
-		d.err.Retryable, d.err.RetryAfter = true, askForRoomEvery
 	case code == wire.CodeReceiptMailbox && o != nil && o.receipt != nil:
 		o.receipt.forgetMailbox(box.c)
 	case code == wire.CodeBadRequest && o != nil && o.priority != PriorityNormal:
@@ -128,8 +118,6 @@ func (r sendRepair) apply(box *mailbox, s *sendSession) {
 		s.markHeaderLost()
 	case repairNewSession:
 		box.dropSession(s)
-	case repairShorterSession:
-		box.shortenNextSession(s)
 	case repairResolve:
 		box.markOutdated(s.mailbox)
 	}

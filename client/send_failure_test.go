@@ -17,7 +17,6 @@ func TestClassifySendErrors(t *testing.T) {
 		name    string
 		err     *Error
 		message Pending
-		short   bool // the session is the shortest possible
 		retry   sendRetry
 		repair  sendRepair
 		unknown bool
@@ -27,7 +26,6 @@ func TestClassifySendErrors(t *testing.T) {
 		{name: "lost reply", err: wrongResults(), retry: retryLater, unknown: true},
 		{name: "not sent", err: errs.Unreachable(errs.ErrNotSent, ""), retry: retryLater},
 		{name: "after a lost reply", err: node(wire.CodeNotFound), message: Pending{unknown: true}, unknown: true},
-		{name: "shortest session", err: node(wire.CodeSessionLimit), short: true, retry: retryLater},
 		{name: "fail fast", err: node(wire.CodeFull), message: Pending{extra: &sendOptions{failFast: true}}},
 		{name: "fail fast", err: node(wire.CodePaused), message: Pending{extra: &sendOptions{failFast: true}}},
 		{name: "fail fast", err: node(wire.CodeOverloaded), message: Pending{extra: &sendOptions{failFast: true}},
@@ -63,7 +61,6 @@ func TestClassifySendErrors(t *testing.T) {
 		wire.CodePaused:         {retry: retryLater},
 		wire.CodeTimeout:        {retry: retryLater, unknown: true},
 		wire.CodeLeadershipLost: {retry: retryLater, unknown: true},
-		wire.CodeSessionLimit:   {retry: retryLater, repair: repairShorterSession},
 		wire.CodeClockSkew:      {retry: retryNow, repair: repairResolve},
 		wire.CodeSessionUnknown: {retry: retryNow, repair: repairSessionHeader},
 		wire.CodeMailboxGone:    {retry: retryNow, repair: repairResolve},
@@ -81,7 +78,7 @@ func TestClassifySendErrors(t *testing.T) {
 		if r.code == "" {
 			r.code = r.err.Code
 		}
-		d := r.message.classifyFailure(r.err, box, &sendSession{short: r.short, owner: &pinstore.Claim{Name: "bob"}})
+		d := r.message.classifyFailure(r.err, box, &sendSession{owner: &pinstore.Claim{Name: "bob"}})
 		if d.retry != r.retry || d.repair != r.repair || d.err.Code != r.code || *r.err != before ||
 			r.message.unknown != r.unknown || (d.err.Outcome == Unknown) != r.unknown {
 			t.Errorf("%s, %s: retry %d, repair %d, %v", r.name, before.Code, d.retry, d.repair, d.err)

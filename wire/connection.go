@@ -39,8 +39,8 @@ const (
 	ClientShared Capabilities = 1 << 9
 )
 
-// NodeCapabilities are those that every node announces, and ClientCapabilities those that a node requires of every
-// client.
+// NodeCapabilities are those that every node announces and every client requires. ClientCapabilities are those that a
+// node requires of every client. The previous release must have them all.
 const (
 	NodeCapabilities = CapOrderingKey | CapDelay | CapPriority | CapLife | CapSendMany | CapPatterns | CapFanout |
 		CapEnsure | CapReceipts

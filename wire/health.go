@@ -45,8 +45,6 @@ const (
 
 	// KnownTroubles contains all conditions that this version defines.
 	KnownTroubles Troubles = 1<<iota - 1
-	// AllTroubles contains only the first six conditions, unlike [KnownTroubles]. Its value never changes.
-	AllTroubles Troubles = 63
 	// SendTroubles contains the conditions that stop sends, or will soon. An empty mailbox can have them too.
 	SendTroubles = TroubleFull | TroubleKeysEnding | TroubleUnsigned | TroubleSignatureEnding | TroubleNoKeyRecord |
 		TroublePaused

@@ -180,7 +180,6 @@ var remedies = map[wire.Code]string{
 	wire.CodeRateLimited:  "slow this client down, or change its rate limit: see sealmq grant ls",
 	wire.CodePaused:       "the mailbox is paused: see sealmq mailbox set --help",
 	wire.CodeTooLarge:     "send smaller messages, or raise limits.body or the limit of the mailbox",
-	wire.CodeSessionLimit: "make this service reuse one client for many messages",
 	wire.CodeClockSkew:    "correct the clock of this client's host",
 	wire.CodeIDTooOld:     "check the clock of this client's host, and how long the client retries a send",
 	wire.CodeIDConflict:   "the first message was stored; only a different message needs a new idempotency key",

@@ -473,7 +473,7 @@ func linkOf(h *wire.ClearHeader) *machine.Link {
 }
 
 // checkLink returns the link of an item, if it has one that the mailbox accepts. A mailbox with settings is always in a
-// group whose feature level allows links.
+// group.
 func checkLink(item *wire.SendItem, mb *storage.Mailbox, dueMillis int64) (*machine.Link, wire.Code) {
 	l := linkOf(&item.Header)
 	switch {

@@ -212,9 +212,7 @@ type PrincipalCertificate struct {
 
 // Principals is the result of [Client.Principals].
 type Principals struct {
-	ByName map[string]*Principal
-	// Complete is true if the cluster records the certificates that clients connect with.
-	Complete   bool
+	ByName     map[string]*Principal
 	Unanswered []string // nodes that did not respond; their connections are not counted
 }
 
@@ -248,7 +246,10 @@ func (c *Client) Principals(ctx context.Context, only string) (*Principals, erro
 					err = conn.RoundTrip(ctx, &m, &page)
 				}
 				cancel()
-				answers[i].Complete, answers[i].Items = page.Complete, append(answers[i].Items, page.Items...)
+				if err == nil {
+					err = checkPrincipalList(&page)
+				}
+				answers[i].Items = append(answers[i].Items, page.Items...)
 				errs[i], m.After = err, page.Next
 				if err != nil || m.After == "" {
 					return
@@ -264,7 +265,6 @@ func (c *Client) Principals(ctx context.Context, only string) (*Principals, erro
 			all.Unanswered = append(all.Unanswered, n.ID)
 			continue
 		}
-		all.Complete = all.Complete || answers[i].Complete
 		for _, item := range answers[i].Items {
 			all.add(&item)
 		}
@@ -295,4 +295,12 @@ func (all *Principals) add(item *wire.PrincipalItem) {
 	}
 	p.Certificates = append(p.Certificates,
 		PrincipalCertificate{time.UnixMilli(item.IssuedMillis), int(item.Connections)})
+}
+
+// checkPrincipalList refuses the list of a cluster that knows only some certificates, or not who holds their renewals.
+func checkPrincipalList(page *wire.PrincipalListReply) error {
+	if !page.Complete || !page.TracksRenewals() {
+		return errs.FromCode(wire.CodeUnsupported, 0, "the cluster's feature level is too low for this client")
+	}
+	return nil
 }

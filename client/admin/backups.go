@@ -327,7 +327,7 @@ func (c *Client) NoteVerified(ctx context.Context, b Backup) (*Backups, error) {
 // backup that depends on none of these files. Only the first 32 of d.Names are used. If d.Objects is greater than the
 // number of names used, the new backup is a full backup.
 func (c *Client) NoteDamage(ctx context.Context, d BackupDamage) (*Backups, error) {
-	m := wire.BackupCreate{Full: d.Whole == 0} // for nodes that skip the option
+	var m wire.BackupCreate
 	m.SetDamage(wire.BackupDamage{
 		Backup: d.Backup, Whole: d.Whole, Objects: uint64(max(d.Objects, len(d.Names))),
 		Names: d.Names[:min(len(d.Names), wire.DamageNames)],

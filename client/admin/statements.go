@@ -103,8 +103,11 @@ func (c *Client) listCertificates(ctx context.Context, f certificateFilter) (all
 		if err := c.askControl(ctx, m, &page); err != nil {
 			return nil, err
 		}
+		if err := checkPrincipalList(&page); err != nil {
+			return nil, err
+		}
 		for _, item := range page.Items {
-			pending := page.TracksRenewals() && item.Kept == wire.KeptRenewal && !item.Held()
+			pending := item.Kept == wire.KeptRenewal && !item.Held()
 			if f.onlyPending && !pending || !f.withRetired && item.Kept == wire.KeptRetired {
 				continue
 			}

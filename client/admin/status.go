@@ -291,7 +291,7 @@ const behindEntries = 10_000
 // Behind reports whether a voter lags so far behind the group's log that it should not be counted towards a quorum.
 func (g GroupStatus) Behind(node string) bool {
 	applied, known := g.Applied[node]
-	return known && (g.Voters == nil || slices.Contains(g.Voters, node)) && applied+behindEntries < g.Commit
+	return known && slices.Contains(g.Voters, node) && applied+behindEntries < g.Commit
 }
 
 // discountWeakNodes corrects the health for nodes that call themselves ok, and would not keep a majority at work: one

@@ -31,7 +31,7 @@ func secure() *Facts {
 			},
 		}},
 		Read: true, Addresses: []admin.AddressRule{{Subject: ">"}, {Subject: "operator/admin"}},
-		Principals: &admin.Principals{Complete: true, ByName: map[string]*admin.Principal{
+		Principals: &admin.Principals{ByName: map[string]*admin.Principal{
 			"shop": certified, "operator/admin": certified, "node/n1": certified, "gone": {},
 		}},
 	}

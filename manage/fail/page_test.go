@@ -75,8 +75,6 @@ func describeRetry(e *client.Error) string {
 		return "Yes"
 	case e.Code == client.CodeConfig:
 		return "Only if a `client.Storage` failed"
-	case e.Code == client.CodeSessionLimit:
-		return "Only when older sessions have expired"
 	}
 	return "No"
 }

@@ -64,7 +64,7 @@ func (j *Job) checkAuthorities(ctx context.Context, b *backup.Opened) (err error
 	}
 	if newest.Summary.Setup == nil {
 		j.Warn(fmt.Sprintf("warning: cannot check that the nodes trusted these CAs, because backup %d does not "+
-			"record them. Backups record the CAs only after sealmq upgrade finish", newest.List.Number))
+			"record them", newest.List.Number))
 	}
 	switch match := CompareAuthorities(newest.Summary.Setup, listLives(held)); {
 	case match.Outdated != "":

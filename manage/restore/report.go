@@ -159,9 +159,8 @@ func (s *Source) ReportDamage(ctx context.Context, d backup.Damage, outcome erro
 	if !s.hasClusterToTell() || len(d.Names) == 0 {
 		return outcome
 	}
-	var after *admin.Backups
-	err := s.tellCluster(ctx, func(ctx context.Context, c *client.Client, _ *admin.Backups) (err error) {
-		after, err = admin.New(c).NoteDamage(ctx, admin.BackupDamage{Backup: d.Backup, Whole: d.Whole, Names: d.Names})
+	err := s.tellCluster(ctx, func(ctx context.Context, c *client.Client, _ *admin.Backups) error {
+		_, err := admin.New(c).NoteDamage(ctx, admin.BackupDamage{Backup: d.Backup, Whole: d.Whole, Names: d.Names})
 		return err
 	})
 	advice := "the damage was reported, and the cluster is creating a backup that writes these files again.\nWait " +
@@ -173,9 +172,6 @@ func (s *Source) ReportDamage(ctx context.Context, d backup.Damage, outcome erro
 	case d.Whole != 0:
 		advice = fmt.Sprintf("only older backups are damaged: backup %d needs none of these files.\nThe older "+
 			"backups cannot be repaired; they are eventually deleted by sealmq backup prune", d.Whole)
-	case after.Damage.Found.IsZero():
-		advice = "a full backup was requested. The cluster raises no alert for damage until its upgrade is " +
-			"finished.\nWait for that backup with sealmq backup create, then verify again"
 	}
 	for _, name := range d.Names {
 		if !backup.IsObject(name) {

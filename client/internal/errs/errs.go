@@ -139,7 +139,6 @@ var hints = map[wire.Code]string{
 	wire.CodeLeaseLost: "The lease expired, or the message was settled under another lease. It will be redelivered " +
 		"unless it was acknowledged or removed, for example by a purge. For slow work, request a longer lease or " +
 		"extend the lease before it expires",
-	wire.CodeSessionLimit:       "This identity has too many sessions with the mailbox. Wait for old ones to expire",
 	wire.CodeUnsupportedVersion: "Update the older of the two programs",
 	wire.CodeUnsupported:        ForOldNodes,
 	wire.CodeWrongCluster:       "The node at this address belongs to a different cluster. Check the context",

@@ -204,7 +204,7 @@ func (n *Node) open(ctx context.Context, address string) (*Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	if c.Hello.Capabilities&RequiredCapabilities != RequiredCapabilities && !n.t.AnyNodeVersion {
+	if c.Hello.Capabilities&wire.NodeCapabilities != wire.NodeCapabilities && !n.t.AnyNodeVersion {
 		c.End(errs.ErrClosed)
 		return nil, outdatedError(c.Node)
 	}
@@ -217,10 +217,6 @@ func (n *Node) open(ctx context.Context, address string) (*Conn, error) {
 	}
 	return n.adoptConn(c)
 }
-
-// RequiredCapabilities are those that a node must announce. The previous release must have them all.
-const RequiredCapabilities = wire.CapOrderingKey | wire.CapDelay | wire.CapPriority | wire.CapLife | wire.CapSendMany |
-	wire.CapPatterns | wire.CapFanout | wire.CapEnsure | wire.CapReceipts
 
 // outdatedError returns the error for a node that lacks a capability. It is retryable, because a node of 0.7.0 also
 // lacks some while its cluster starts for the first time.

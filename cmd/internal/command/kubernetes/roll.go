@@ -57,6 +57,7 @@ func newRoll(a *cli.App) *cobra.Command {
 		}
 		// Through the tunnel, the status is sure to be that of the pods that kubectl would evict.
 		a.OpenTunnel(cmd)
+		a.AcceptAnyNodeVersion() // The roll refuses a low feature level itself, with its own advice.
 		return a.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 			if !fail.HasRole(c.Principal()) {
 				return &fail.Error{Exit: fail.ExitDenied, Code: string(client.CodePermissionDenied),

@@ -97,8 +97,8 @@ func newDeadShow(a *cli.App) *cobra.Command {
 	return c
 }
 
-// readDead returns the metadata and the contents of a dead letter. If only the contents cannot be read, as while an
-// upgrade is unfinished, their Err says why.
+// readDead returns the metadata and the contents of a dead letter. If only the contents cannot be read, their Err
+// says why.
 func readDead(ctx context.Context, c *client.Client, mailbox string, seq uint64, onlyMetadata bool,
 ) (*client.DeadMessage, *client.StoredMessage, error) {
 	found, _, err := deadPage(ctx, c, mailbox, seq-1, 1)

@@ -113,7 +113,6 @@ func createWithKeys(ctx context.Context, a *cli.App, c *client.Client, names []s
 		case r.Err != nil:
 			item = api.Mailbox{Name: r.Name, Code: fail.CodeOf(r.Err)}
 		case r.Created:
-			sayKeys(a, boxes[i], spec.Settings)
 			ops.WarnOfRetention(a.Env(), boxes[i])
 			ops.WarnOfRetryOrder(a.Env(), boxes[i])
 		case r.Changed:
@@ -152,16 +151,6 @@ func showEnsured(ctx context.Context, c *client.Client, results []client.Ensured
 	}
 	all.Wait()
 	return boxes
-}
-
-// sayKeys says that a new mailbox has its keys on this host alone, unless that was asked for.
-func sayKeys(a *cli.App, box client.Mailbox, asked []client.Setting) {
-	unset := client.Setting{Setting: wire.SettingKeys, Value: wire.KeysUnset}
-	said := func(s client.Setting) bool { return s.Setting == wire.SettingKeys }
-	if slices.Contains(box.Settings, unset) && !slices.ContainsFunc(asked, said) {
-		a.Out.Say("the private keys of %s are stored only on this host. When all nodes are running: "+
-			"sealmq mailbox set %[1]s keys=cluster", box.Name)
-	}
 }
 
 // createEmpty creates mailboxes without keys: all at once, or one after the other if they have settings.

@@ -30,7 +30,7 @@ const FIXES_MAX = 4
 /** After this many fixes, a session that the node still does not know is given up. */
 const NEW_SESSION_AFTER = 2
 /** The first session is short, so that processes that end soon leave little behind. */
-const SESSION = { shortest: 2 * MINUTE, first: 10 * MINUTE, later: HOUR }
+const SESSION = { first: 10 * MINUTE, later: HOUR }
 const SWEEP_EVERY = 100
 /** More than a frame takes besides its items, and an item besides its sealed bytes. */
 const FRAME_ROOM = 4096
@@ -442,10 +442,6 @@ export class Outbox {
       this.box.outdate()
       this.#receiptMailboxes = undefined
       again = ++p.fixes <= FIXES_MAX
-    } else if (e.code === 'session_limit') {
-      this.#sealer = undefined
-      this.#sessionLife = SESSION.shortest
-      again = true
     } else {
       p.fixes = 0
     }
