@@ -472,8 +472,7 @@ func linkOf(h *wire.ClearHeader) *machine.Link {
 	return &machine.Link{Piece: l.Piece, Upload: l.Upload, Index: l.Index, Previous: l.Previous, ID: h.ID}
 }
 
-// checkLink returns the link of an item, if it has one that the mailbox accepts. A mailbox with settings is always in a
-// group.
+// checkLink returns the link of an item, if it has one that the mailbox accepts.
 func checkLink(item *wire.SendItem, mb *storage.Mailbox, dueMillis int64) (*machine.Link, wire.Code) {
 	l := linkOf(&item.Header)
 	switch {

@@ -13,7 +13,6 @@ export const USUAL_HINTS = {
   not_leader: "Too few nodes may be running. Check them with: sealmq status",
   unavailable: "Too few nodes may be running. Check them with: sealmq status",
   full: "Wait for receivers to catch up, raise the mailbox's limit, or free disk space on the nodes",
-  session_limit: "This identity has too many sessions with the mailbox. Wait for old ones to expire",
   id_conflict: "The first message with this key was stored. Use a new key only for a different message",
   lease_lost: "The lease expired, or the message was settled under another lease. It will be redelivered unless it was acknowledged or removed, for example by a purge. For slow work, request a longer lease or extend the lease before it expires",
   wrong_cluster: "The node at this address belongs to a different cluster. Check the context",
