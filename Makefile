@@ -465,7 +465,7 @@ prove: ## power cuts, kills, partitions, damaged files, upgrades and checked his
 
 prove-sample: ## CI's share of the proof: a few faults of each kind, the data of all releases, and an upgrade from the last
 	$(GOTEST) -count=1 -vet=off -parallel 4 -timeout $(TIMEOUT_MINUTES)m ./test/prove -cuts 5 -faults 3 -operations 50000 \
-	  -run 'PowerCuts|Kills|Histories|Partitions|Damaged|Backups|ReleasedData|KilledReleases|LatestRelease|EveryListing|RollingUpgrade|ClientsUpgrade|DevSurvivesSleep'
+	  -run 'PowerCuts|Kills|Histories|Partitions|Damaged|Backups|ReleasedData|KilledReleases|LatestRelease|EveryListing|RollingUpgrade|ClientsUpgrade|BelowTheFloor|TwoOfThree|DevSurvivesSleep'
 
 sim: ## whole clusters through faults in simulated time, for two or three CPU minutes; SEED= repeats one; SEEDS=, FOR= or CUTS= for more; EXACT=1 for exact replay
 	@$(SIM) $(if $(PROFILE),-profile $(PROFILE)) $(if $(SEED),-test.run '^TestSchedule$$' -seed $(SEED) -trace -,\

@@ -22,7 +22,6 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker"
-	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/atrest"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/storage"
@@ -70,6 +69,7 @@ type delivery struct {
 // The nodes of a release that were killed under load replay their journals with the present build, and one of them
 // catches up from the leader's old entries. Every acknowledged send arrives, no acknowledged message returns, and the
 // replicas have the same rows. That also holds if a quorum needs the lagging node, because another one is missing.
+// The groups rise to the floor by themselves.
 func TestKilledReleasesLoseNothing(t *testing.T) {
 	binary := buildWithClock(t, "../..")
 	for _, commit := range allReleases {
@@ -86,22 +86,40 @@ func TestKilledReleasesLoseNothing(t *testing.T) {
 					c.compareReplayedReplicas()
 				}
 				c.checkKilledMessages(record)
+				c.checkFloor()
 				if missing != "" {
 					c.start()
 					c.compareReplayedReplicas()
 				}
-				c.command("--as prove dead requeue load.dead --all")
-				c.checkLoad(record, "load.dead")
 				c.checkBodies()
-				if level := c.level(); level != machine.Level {
-					t.Errorf("the cluster has level %d", level)
-				}
 				for _, line := range c.logs() {
 					t.Error(line)
 				}
 				shown("killed clusters of releases opened", 1)
 			})
 		}
+	}
+}
+
+// "recover" lets a killed node of any release go on without the others, which then copy its data.
+func TestRecoverWorksOnKilledReleases(t *testing.T) {
+	binary := buildWithClock(t, "../..")
+	for _, commit := range allReleases {
+		t.Run(commit, func(t *testing.T) {
+			t.Parallel()
+			record := readKilledRecord(t, commit)
+			c := unpackKilled(t, withClockAt(t, binary, record.Day), commit)
+			c.command("recover --yes --config $TREE/nodes/" + record.Follower + "/config.toml")
+			for _, lost := range []string{record.Leader, record.Lagging} {
+				must(t, os.RemoveAll(filepath.Join(c.Dir, "nodes", lost, "data")))
+				c.reseed(lost)
+			}
+			c.start()
+			c.checkKilledMessages(record)
+			c.checkBodies()
+			c.checkFloor()
+			shown("killed clusters of releases recovered", 1)
+		})
 	}
 }
 
@@ -208,12 +226,11 @@ func (c *cluster) inspectMailGroup(n *local.Node) (applied, last uint64) {
 // compareReplayedReplicas has all nodes compare their rows.
 func (c *cluster) compareReplayedReplicas() {
 	c.t.Helper()
-	c.command("upgrade finish --yes")
 	c.newVault()
 	c.compareReplicas()
 }
 
-// checkKilledMessages receives all messages but the dead ones, and compares them with the record. They stay leased, so
+// checkKilledMessages receives all messages, and compares them with the record. They stay leased, so
 // that replicas can still compare their rows.
 func (c *cluster) checkKilledMessages(record *killedRecord) {
 	c.t.Helper()
@@ -222,8 +239,10 @@ func (c *cluster) checkKilledMessages(record *killedRecord) {
 	}
 	// A short lease may have ended. If a long one is not found, its message does not arrive.
 	c.command("exit-code --as prove nack --release " + strings.Join(record.Handles, " "))
-	c.checkLoad(record, "load.busy")
-	c.checkLoad(record, "load.held")
+	c.command("--as prove dead requeue load.dead --all")
+	for _, box := range []string{"load.busy", "load.held", "load.dead"} {
+		c.checkLoad(record, box)
+	}
 }
 
 // readRules returns the contents of the mailboxes rules.*, and leaves their messages leased.

@@ -69,7 +69,7 @@ const (
 // TestNewReleaseWithCredentials makes the fourth cluster of a release for TestReleasedData. Its node is installed from
 // a bundle and is finally killed. Its services have credentials files, and it has what feature level 5 stores.
 func TestNewReleaseWithCredentials(t *testing.T) {
-	if *release == "" {
+	if *recorded == "" {
 		t.Skip("not asked for with -release")
 	}
 	setClock(t, time.Now().Add(-aWeekLater))
@@ -92,7 +92,7 @@ func TestNewReleaseWithCredentials(t *testing.T) {
 
 // startFromBundle is like startSmallCluster, but installs the node as on a host of its own.
 func startFromBundle(t *testing.T, flags ...string) *cluster {
-	binary := buildWithClock(t, sourceOf(t, *release))
+	binary := buildWithClock(t, sourceOf(t, *recorded))
 	dir := filepath.Join(t.TempDir(), "cluster")
 	initialize(t, binary, dir, 1, append(flags, "--enforce-names", "--port", fixedPort)...)
 	c := openCluster(t, binary, dir)

@@ -69,7 +69,7 @@ esac
 // TestNewReleaseWithExternalKeys makes the seventh cluster of a release for TestReleasedData. A signing program has its
 // keys, and it has what feature level 7 stores. It was restored, and later recovered from a node that missed a backup.
 func TestNewReleaseWithExternalKeys(t *testing.T) {
-	if *release == "" {
+	if *recorded == "" {
 		t.Skip("not asked for with -release")
 	}
 	setClock(t, time.Now())

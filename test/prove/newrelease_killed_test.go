@@ -3,14 +3,12 @@
 package prove
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -21,8 +19,6 @@ const (
 	wholeJournal = "segment = \"256KiB\"\ngrace = \"1h\"\nmax = \"16MiB\"\n"
 	// shortDelay outlasts the load.
 	shortDelay = 40 * time.Second
-	// loadPause keeps the load small enough for the repository.
-	loadPause = 750 * time.Millisecond
 	// killRounds is the number of rounds of commands: one before each thing that happens to the lagging node, and one
 	// without that node.
 	killRounds = 3
@@ -33,18 +29,18 @@ const (
 // rows are the release's own work, and killed after the second. The other nodes are killed after the third, before
 // they have flushed their stores.
 func TestNewReleaseKilled(t *testing.T) {
-	if *release == "" {
+	if *recorded == "" {
 		t.Skip("not asked for with -release")
 	}
-	binary, dir := build(t, sourceOf(t, *release)), filepath.Join(t.TempDir(), "cluster")
+	binary, dir := build(t, sourceOf(t, *recorded)), filepath.Join(t.TempDir(), "cluster")
 	initialize(t, binary, dir, 3)
 	c := openCluster(t, binary, dir)
 	for _, n := range c.Nodes {
 		c.configure(n, wholeJournal)
 	}
 	c.start()
-	l := &killedLoad{cluster: c, level: 2}
-	if *release != allReleases[0] { // 0.1.0 cannot tell its level
+	l := &killedLoad{&commandLoad{cluster: c, record: &killedRecord{}}, 2}
+	if *recorded != allReleases[0] { // 0.1.0 cannot tell its level
 		l.level = c.level()
 	}
 	l.prepare()
@@ -67,14 +63,10 @@ func TestNewReleaseKilled(t *testing.T) {
 	l.save()
 }
 
-// killedLoad runs commands of a release, and records what they were told.
+// killedLoad runs the rounds of commands on a cluster of a release.
 type killedLoad struct {
-	*cluster
+	*commandLoad
 	level int
-
-	mu     sync.Mutex
-	record killedRecord
-	taken  []string // the bodies for which an ack was attempted
 }
 
 // findFollower returns a node that does not lead the mail group, and is not the given one.
@@ -130,7 +122,7 @@ func (l *killedLoad) runRound(round int) {
 	l.send("load.held", 10+round, "")
 	l.do(round, "nack --delay "+shortDelay.String()+" "+l.lease("prove", "load.held"))
 	l.send("load.held", 20+round, "")
-	l.noteHandle(l.lease("prove", "load.held --lease 12h"))
+	l.note(&l.record.Handles, l.lease("prove", "load.held --lease 12h"))
 	l.do(round, "send rules.later returned#")
 	l.do(round, "nack --delay 12h "+l.lease("prove", "rules.later"))
 	if l.level < 3 {
@@ -158,73 +150,19 @@ func (l *killedLoad) send(box string, number int, flags string) {
 	l.note(&l.record.Waiting, body)
 }
 
-func (l *killedLoad) noteHandle(handle string) { l.note(&l.record.Handles, handle) }
-
-func (l *killedLoad) note(list *[]string, text string) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	*list = append(*list, text)
-}
-
-// keepBusy sends to a mailbox, and acks or returns some of its messages, until stop is called. Any command may fail.
-func (l *killedLoad) keepBusy() (stop func()) {
-	ctx, cancel := context.WithCancel(l.t.Context())
-	try := func(line string) ([]byte, error) { return l.prepareCommand(ctx, "--as prove "+line).Output() }
-	var busy sync.WaitGroup
-	repeat := func(step func(i int)) {
-		busy.Go(func() {
-			for i := 0; ctx.Err() == nil; i++ {
-				step(i)
-				time.Sleep(loadPause)
-			}
-		})
-	}
-	for sender := range 2 {
-		repeat(func(i int) {
-			body := fmt.Sprintf("load.busy-%d-%d", sender, i)
-			if _, err := try("send load.busy " + body); err == nil {
-				l.note(&l.record.Waiting, body)
-			}
-		})
-	}
-	repeat(func(i int) {
-		var message any
-		if out, _ := try("recv load.busy --ack=false"); json.Unmarshal(out, &message) != nil {
-			return
-		}
-		body, handle := parseDelivery(message).Body, field(message, "handle")
-		var err error
-		if i%3 == 0 {
-			_, err = try("nack " + handle)
-		} else {
-			l.note(&l.taken, body)
-			if _, err = try("ack " + handle); err == nil {
-				l.note(&l.record.Acked, body)
-			}
-		}
-		if err != nil {
-			l.noteHandle(handle)
-		}
-	})
-	stop = func() { cancel(); busy.Wait() }
-	l.t.Cleanup(stop)
-	return stop
-}
-
 // save writes the archive of the killed cluster, and the record with what the release finds in it.
 func (l *killedLoad) save() {
-	t, record := l.t, &l.record
+	t, record := l.t, l.record
 	if l.checkUnappliedEntries(record); t.Failed() || len(record.Acked) == 0 {
 		t.Fatalf("with %d acks, this cluster proves too little: repeat it on an idle machine", len(record.Acked))
 	}
-	record.Waiting = slices.DeleteFunc(record.Waiting, func(body string) bool { return slices.Contains(l.taken, body) })
 	record.Day = time.Now().Add(shortDelay + time.Second).UTC().Truncate(time.Second)
-	to := filepath.Join(releasedData, *release)
+	to := filepath.Join(releasedData, *recorded)
 	must(t, os.MkdirAll(to, 0o777))
 	l.moveToArchive(filepath.Join(to, killedFile))
 
 	time.Sleep(time.Until(record.Day))
-	reopened := unpackKilled(t, l.Binary, *release)
+	reopened := unpackKilled(t, l.Binary, *recorded)
 	reopened.start()
 	record.Rules = reopened.readRules()
 	text, err := json.MarshalIndent(record, "", "\t")

@@ -50,7 +50,7 @@ backup drill --kit $TREE/recovery.kit --passphrase-file $TREE/kit.pass --key $TR
 // TestNewReleaseWithNames makes the second cluster of a release for TestReleasedData. It has enforced names, two mail
 // groups, and what feature level 4 stores.
 func TestNewReleaseWithNames(t *testing.T) {
-	if *release == "" {
+	if *recorded == "" {
 		t.Skip("not asked for with -release")
 	}
 	setClock(t, time.Now())

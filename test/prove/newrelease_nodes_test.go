@@ -15,7 +15,7 @@ node ls`
 // TestNewReleaseWithNodes makes the third cluster of a release for TestReleasedData. It has grown from one node to
 // three, and a person has enrolled at sealmq-web.
 func TestNewReleaseWithNodes(t *testing.T) {
-	if *release == "" {
+	if *recorded == "" {
 		t.Skip("not asked for with -release")
 	}
 	setClock(t, time.Now())

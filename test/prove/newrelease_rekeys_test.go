@@ -64,7 +64,7 @@ owns = ["{self}"]
 // TestNewReleaseWithRekeys makes the fifth cluster of a release for TestReleasedData. Its services have replaced their
 // keys in every way, it has what feature level 6 stores, and its node is finally killed.
 func TestNewReleaseWithRekeys(t *testing.T) {
-	if *release == "" {
+	if *recorded == "" {
 		t.Skip("not asked for with -release")
 	}
 	setClock(t, time.Now().Add(-4*time.Hour))

@@ -30,7 +30,7 @@ const chainedBackups = 11
 // has omitted an erasure and a block, and has repeated another erasure. All that is left of the restored node is a
 // bundle with its data.
 func TestNewReleaseRestored(t *testing.T) {
-	if *release == "" {
+	if *recorded == "" {
 		t.Skip("not asked for with -release")
 	}
 	setClock(t, time.Now())
@@ -50,12 +50,7 @@ func TestNewReleaseRestored(t *testing.T) {
 	source := fmt.Sprintf("--from $TREE/backups --signer %s --expect %d", signer, chainedBackups+1)
 	restore := fmt.Sprintf("backup restore %d %s --key $TREE/ann.key --ca $TREE/ca --omit by=operator/eve --yes "+
 		"--nodes 1 --port %s --out %s", chainedBackups, source, fixedPort, dir)
-	refusal, _ := lost.prepareCommand(t.Context(), restore).CombinedOutput()
-	confirmation := regexp.MustCompile(`--confirm-omit \w{16}`).Find(refusal)
-	if confirmation == nil {
-		t.Fatalf("the restore names no code: %s", refusal)
-	}
-	lost.command(restore + " " + string(confirmation))
+	lost.command(lost.confirmOmissions(restore))
 	for _, name := range []string{"shop.creds", "ann.key", "backups"} {
 		must(t, os.Rename(filepath.Join(lost.Dir, name), filepath.Join(dir, name)))
 	}
@@ -64,4 +59,15 @@ func TestNewReleaseRestored(t *testing.T) {
 	c.writeFile(restoredBundle, c.readOutput("node bundle n1 --with-data"))
 	must(t, os.RemoveAll(c.Nodes[0].Dir))
 	c.saveRelease("restored-", time.Now(), fmt.Sprintf(askedAfterRestore, signer, source, chainedBackups))
+}
+
+// confirmOmissions adds to a restore with --omit the code that its refusal names.
+func (c *cluster) confirmOmissions(restore string) string {
+	c.t.Helper()
+	refusal, _ := c.prepareCommand(c.t.Context(), restore).CombinedOutput()
+	confirmation := regexp.MustCompile(`--confirm-omit \w{16}`).Find(refusal)
+	if confirmation == nil {
+		c.t.Fatalf("the restore names no code: %s", refusal)
+	}
+	return restore + " " + string(confirmation)
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/sealmq/sealmq/test/testkit"
 )
 
-var release = flag.String("release", "", "commit that is released: its build makes data for "+releasedData)
+var recorded = flag.String("release", "", "commit that is released: its build makes data for "+releasedData)
 
 const (
 	smallestJournal = "segment = \"64KiB\"\ngrace = \"1s\"\nmax = \"256KiB\"\n"
@@ -79,7 +79,7 @@ mailbox ls
 // TestNewRelease makes the data for TestReleasedData: a small cluster that has run for five weeks and has a message of
 // each kind, with backups, an export and an audit log, and what commands answer about it.
 func TestNewRelease(t *testing.T) {
-	if *release == "" {
+	if *recorded == "" {
 		t.Skip("not asked for with -release")
 	}
 	begin := time.Now()
@@ -129,7 +129,7 @@ func TestNewRelease(t *testing.T) {
 
 // startSmallCluster starts one node of the new release, whose files take little room. The flags are for init.
 func startSmallCluster(t *testing.T, flags ...string) *cluster {
-	binary := buildWithClock(t, sourceOf(t, *release), webProgram)
+	binary := buildWithClock(t, sourceOf(t, *recorded), webProgram)
 	dir := filepath.Join(t.TempDir(), "cluster")
 	initialize(t, binary, dir, 1, flags...)
 	c := openCluster(t, binary, dir)
@@ -149,7 +149,7 @@ func (c *cluster) configureSmallNode() {
 func (c *cluster) saveRelease(prefix string, now time.Time, commands string) {
 	t := c.t
 	must(t, c.Stop(t.Context()))
-	to := filepath.Join(releasedData, *release)
+	to := filepath.Join(releasedData, *recorded)
 	must(t, os.MkdirAll(to, 0o777))
 	archive := filepath.Join(to, prefix+clusterFile)
 	c.moveToArchive(archive)

@@ -20,6 +20,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/internal/release"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/nodeconfig"
 	"github.com/sealmq/sealmq/test/harness"
@@ -43,7 +44,7 @@ const (
 
 // The present build opens what a release has left on disk, with the clock at the same day, and commands give the same
 // answers: every message comes with its body, number and sender, and grants, keys, leases and ids of sends are known.
-// That holds at the feature level of the release, and also after the upgrade is finished.
+// That holds at the level at which the cluster starts, and also after "upgrade finish" if that raises it.
 func TestReleasedData(t *testing.T) {
 	binary := buildWithClock(t, "../..", webProgram)
 	for _, answers := range answerFiles(t) {
@@ -65,13 +66,14 @@ func TestReleasedData(t *testing.T) {
 							released[i])
 					}
 				}
-				if level := c.level(); finished && level != machine.Level {
-					t.Errorf("after the upgrade the cluster has level %d", level)
-				} else {
-					t.Logf("%d answers at level %d", len(released), level)
-				}
+				level := c.level()
 				c.Close()
 				shown("answers about released data", len(released))
+				if level == machine.Level {
+					break
+				} else if finished || level < release.FloorLevel {
+					t.Fatalf("upgrade finished: %v, and the cluster has level %d", finished, level)
+				}
 			}
 		})
 	}
@@ -205,6 +207,14 @@ func (c *cluster) ask(commands []string) (all []answer) {
 func (c *cluster) level() int {
 	c.t.Helper()
 	return int(c.command("upgrade status")[0].(map[string]any)["level"].(float64))
+}
+
+// checkFloor checks that a cluster of an older level has risen to the lowest level that serves mail, and no further.
+func (c *cluster) checkFloor() {
+	c.t.Helper()
+	if level := c.level(); level != release.FloorLevel {
+		c.t.Errorf("the cluster has level %d, want %d", level, release.FloorLevel)
+	}
 }
 
 // version returns the version that the cluster's program reports.

@@ -97,19 +97,38 @@ func (p *plainClients) stop() {
 	p.receiving.Wait()
 }
 
+// installation is a link to a program, which is replaced as a package manager does it.
+type installation struct {
+	t        *testing.T
+	link     string
+	installs int
+}
+
+func (i *installation) install(program []byte) (path string) {
+	i.installs++
+	path = fmt.Sprint(i.link, i.installs)
+	must(i.t, os.WriteFile(path, program, 0o700))
+	must(i.t, os.Symlink(path, i.link+".new"))
+	must(i.t, os.Rename(i.link+".new", i.link))
+	return path
+}
+
+// checkRunning checks which file the processes of some nodes run.
+func (c *cluster) checkRunning(program string, nodes ...string) {
+	c.t.Helper()
+	for _, node := range nodes {
+		if runs, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", c.PIDs()[node])); runs != program {
+			c.t.Fatalf("%s runs %q, not %s: %v", node, runs, program, err)
+		}
+	}
+}
+
 // Clients notice nothing of "node restart-all". Nodes keep their processes, and run the program that was installed
 // meanwhile. One that would not start is not stopped, and after one that does not come back, no other is.
 func TestRestartAll(t *testing.T) {
 	good, dir := build(t, "../.."), t.TempDir()
-	link, installs := filepath.Join(dir, "sealmq"), 0
-	install := func(program []byte) (path string) {
-		installs++
-		path = fmt.Sprint(link, installs)
-		must(t, os.WriteFile(path, program, 0o700))
-		must(t, os.Symlink(path, link+".new"))
-		must(t, os.Rename(link+".new", link))
-		return path
-	}
+	installed := installation{t: t, link: filepath.Join(dir, "sealmq")}
+	link, install := installed.link, installed.install
 	running := install(read(good))
 	initialize(t, good, filepath.Join(dir, "cluster"), 3)
 	c := openCluster(t, link, filepath.Join(dir, "cluster"))
@@ -122,11 +141,7 @@ func TestRestartAll(t *testing.T) {
 		if command.ProcessState.ExitCode() != exit || !strings.Contains(string(out), says) {
 			t.Fatalf("%v, want %d and %q:\n%s", command.ProcessState, exit, says, out)
 		}
-		for _, node := range stay {
-			if runs, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", c.PIDs()[node])); runs != running {
-				t.Fatalf("%s runs %q, not %s: %v", node, runs, running, err)
-			}
-		}
+		c.checkRunning(running, stay...)
 	}
 	all := []string{"n1", "n2", "n3"}
 	clients := newPlainClients(c)
