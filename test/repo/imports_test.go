@@ -120,6 +120,7 @@ var arrows = map[string][]string{
 	"cmd/internal/command/sidecar":    {"cmd/internal/cli", "cmd/internal/program", "sidecar"},
 	"cmd/internal/command/finish": {
 		"cmd/internal/command/access", "cmd/internal/command/backup", "cmd/internal/command/cluster",
+		"manage/finish",
 	},
 	"cmd/internal/install": {"manage/nodeconfig", "manage/provision"},
 	"cmd/internal/kubectl": {"manage/fail", "manage/local"},
@@ -187,6 +188,7 @@ var arrows = map[string][]string{
 		"client", "internal/human", "internal/pki", "internal/sys/ingress", "internal/sys/process",
 	},
 	"manage/fail":     {"client", "internal/nodeerr", "manage/ca"},
+	"manage/finish":   {"manage/organisation", "manage/restore"},
 	"manage/identity": {"manage/provision"},
 	"manage/kube":     {},
 	"manage/local": {

@@ -119,7 +119,7 @@ func newInit(a *cli.App) *cobra.Command {
 	c := backupRequest(a, "init --to DESTINATION --recipient A --recipient B",
 		"Configure the backup destination and recipients",
 		func(c *admin.Client, ctx context.Context) (*admin.Backups, error) {
-			b, err := Init(ctx, c, to, recipients)
+			b, err := restore.InitBackups(ctx, c, to, recipients)
 			scheduled = err == nil && b.Schedule.Every > 0
 			return b, err
 		})
@@ -145,23 +145,6 @@ func newInit(a *cli.App) *cobra.Command {
 	c.Flags().StringArrayVar(&recipients, "recipient", nil,
 		"`RECIPIENT` that can decrypt the backups; pass at least two")
 	return c
-}
-
-// Init sets the destination of the backups. Without recipients, it keeps those that the cluster has.
-func Init(ctx context.Context, c *admin.Client, to string, recipients []string) (*admin.Backups, error) {
-	if len(recipients) == 0 {
-		if b, err := c.Backups(ctx); err != nil {
-			return nil, err
-		} else if len(b.Recipients) == 0 {
-			return nil, fail.WithHint(fail.Usage("missing --recipient: backups require at least two recipients"),
-				"each operator generates a key with \"sealmq backup key new FILE\" and gives you FILE.pub")
-		}
-	}
-	b, err := c.InitBackups(ctx, to, recipients)
-	if err != nil && strings.Contains(err.Error(), "cannot use the destination") {
-		err = fail.Advise(err, "%s", doctor.DestinationAdvice(err.Error()))
-	}
-	return b, err
 }
 
 const createHelp = `Creates a backup of everything stored so far, and waits for it to finish. A node that

@@ -8,12 +8,12 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client/admin"
-	"github.com/sealmq/sealmq/cmd/internal/command/backup"
 	stored "github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/destination"
 	"github.com/sealmq/sealmq/internal/sys/shell"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/doctor"
+	"github.com/sealmq/sealmq/manage/restore"
 )
 
 // defaultEvery is the interval of backups if the restored cluster has none from its predecessor.
@@ -21,9 +21,9 @@ const defaultEvery = 5 * time.Minute
 
 // chooseDestination returns where the backups are to go, or "" if nothing says so.
 func (f *finisher) chooseDestination(b *admin.Backups) string {
-	to := cmp.Or(f.destination, b.Destination)
-	if to == "" && f.kit.Former != nil {
-		to = f.kit.Former.Destination
+	to := cmp.Or(f.Destination, b.Destination)
+	if to == "" && f.Kit.Former != nil {
+		to = f.Kit.Former.Destination
 	}
 	return cmp.Or(destination.Shown(to), to)
 }
@@ -69,13 +69,13 @@ func (f *finisher) setUpBackups(ctx context.Context) error {
 	b, err := ask(ctx, f, func(c *admin.Client, ctx context.Context) (*admin.Backups, error) {
 		b, err := c.CurrentBackups(ctx)
 		if err == nil && f.needsInit(b) {
-			b, err = backup.Init(ctx, c, f.chooseDestination(b), nil)
+			b, err = restore.InitBackups(ctx, c, f.chooseDestination(b), nil)
 		}
 		if err != nil {
 			return nil, err
 		}
 		for _, note := range b.Notes {
-			f.Out.Say("%s", note)
+			f.Say("%s", note)
 		}
 		if needsSchedule(b) {
 			return c.ScheduleBackups(ctx, admin.BackupSchedule{Every: defaultEvery, Rate: b.Schedule.Rate})
@@ -85,7 +85,7 @@ func (f *finisher) setUpBackups(ctx context.Context) error {
 	if err != nil || !b.Newest.Time.IsZero() {
 		return err
 	}
-	return backup.Create(ctx, f.App, f.client, admin.BackupOptions{}, nil, func(api.Document) error { return nil })
+	return f.host.CreateBackup(ctx)
 }
 
 // newKitStep returns the step that does "backup drill" and "backup kit".
@@ -93,27 +93,27 @@ func (f *finisher) newKitStep() step {
 	isReplaced := false
 	inspect := func(ctx context.Context) (api.FinishStep, error) {
 		if isReplaced {
-			s := describe(api.StepDone, "%s is new, and has passed its drill", f.kit.File)
+			s := describe(api.StepDone, "%s is new, and has passed its drill", f.Kit.File)
 			s.Next = "put it into the safe, apart from its passphrase"
 			return s, nil
 		}
 		if waiting, found := f.findUnsettled(backupsStep); found {
 			return waiting, nil
 		}
-		switch isCurrent, err := f.kit.IsCurrent(ctx); {
+		switch isCurrent, err := f.Kit.IsCurrent(ctx); {
 		case err != nil:
 			return api.FinishStep{}, err
 		case isCurrent:
-			return describe(api.StepDone, "%s is current, and a drill has passed", cmp.Or(f.kit.File, "the kit")), nil
-		case f.kit.File == "":
+			return describe(api.StepDone, "%s is current, and a drill has passed", cmp.Or(f.Kit.File, "the kit")), nil
+		case f.Kit.File == "":
 			return describeWaiting("add --kit FILE --key FILE", "no kit finds the new backups"), nil
-		case f.kit.Replaces:
-			return describe(api.StepPlanned, "replace %s after a drill of the new kit", f.kit.File), nil
+		case f.Kit.Replaces:
+			return describe(api.StepPlanned, "replace %s after a drill of the new kit", f.Kit.File), nil
 		}
-		return describe(api.StepPlanned, "create %s after a drill", f.kit.File), nil
+		return describe(api.StepPlanned, "create %s after a drill", f.Kit.File), nil
 	}
 	perform := func(ctx context.Context) error {
-		err := f.kit.Replace(ctx)
+		err := f.Kit.Replace(ctx)
 		isReplaced = err == nil
 		return err
 	}

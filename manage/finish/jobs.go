@@ -4,14 +4,9 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/sealmq/sealmq/client/admin"
-	"github.com/sealmq/sealmq/cmd/internal/command/cluster"
-	"github.com/sealmq/sealmq/cmd/internal/install"
 	"github.com/sealmq/sealmq/manage/api"
-	"github.com/sealmq/sealmq/manage/fail"
-	"github.com/sealmq/sealmq/manage/parse"
 	"github.com/sealmq/sealmq/manage/tree"
 )
 
@@ -23,59 +18,64 @@ var jobNeeds = map[string][]string{
 	"report": {revocationsStep},
 }
 
-// readJobFlags checks --job and --elsewhere, and sets f.jobs.
-func (f *finisher) readJobFlags() (err error) {
-	for _, name := range f.elsewhere {
-		if err := parse.OneOf(name, install.Jobs...); err != nil {
-			return fail.Usage("--elsewhere: %v", err)
-		}
-	}
-	f.jobs = map[string][]byte{}
-	for _, text := range f.jobFlags {
-		name, file, _ := strings.Cut(text, "=")
-		if err := parse.OneOf(name, install.Jobs...); err != nil {
-			return fail.Usage("--job: %v", err)
-		}
-		if _, isRepeated := f.jobs[name]; isRepeated || slices.Contains(f.elsewhere, name) {
-			return fail.Usage("the job %s is named twice in --job and --elsewhere", name)
-		}
-		if f.jobs[name], err = install.ReadEnvironment(file); err != nil {
-			return err
-		}
-	}
-	return nil
+// JobHost is the part of a [Host] that installs the routine jobs.
+type JobHost interface {
+	// ListJobs returns the names of all jobs, in the order of their installation.
+	ListJobs() []string
+	// Unit returns a job on this machine, for the cluster whose CAs are in a directory.
+	Unit(job, caDir string) Unit
+
+	// RenewTree returns where the renewal job needs the cluster's directory, and whether dir is that place.
+	RenewTree(dir string) (path string, isThere bool)
+	// IsMoveInterrupted reports whether a move has left the original of the directory behind.
+	IsMoveInterrupted() bool
+	// MoveTree gives the cluster's directory to the renewal job, and continues with the context there.
+	MoveTree(dir string) (moved string, err error)
+}
+
+// A Unit is one routine job on this machine.
+type Unit interface {
+	// CheckHost returns an error unless this process can install the job.
+	CheckHost() error
+	// HasUser reports whether this machine is one that runs such a job.
+	HasUser() bool
+	// IsInstalled reports whether the job runs for this cluster, and for the backups of a signer.
+	IsInstalled(signer string) bool
+	// FindObstacle returns the directory with the keys of an earlier installation, or "".
+	FindObstacle() string
+	// Install installs the job, and runs it once.
+	Install(context.Context) error
 }
 
 // jobTask is the step that does "sealmq job install" for one job.
 type jobTask struct {
 	*finisher
-	job         install.Job
+	name        string
+	unit        Unit
 	isNamed     bool // --job names it
 	isInstalled bool // this invocation has installed it
 }
 
 // listJobSteps returns a step for each job. A cluster can do without reports, so that job must be named.
 func (f *finisher) listJobSteps() (steps []step) {
-	for _, name := range install.Jobs {
-		variables, isNamed := f.jobs[name]
-		if name == "report" && !isNamed {
-			continue
+	for _, name := range f.host.ListJobs() {
+		t := &jobTask{finisher: f, name: name, isNamed: slices.Contains(f.Jobs, name)}
+		if name != "report" || t.isNamed {
+			steps = append(steps, step{name: "job " + name, inspect: t.inspect, perform: t.perform})
 		}
-		t := &jobTask{finisher: f, job: install.Job{Name: name, Environment: variables}, isNamed: isNamed}
-		steps = append(steps, step{name: "job " + name, inspect: t.inspect, perform: t.perform})
 	}
 	return steps
 }
 
 func (t *jobTask) inspect(ctx context.Context) (api.FinishStep, error) {
-	name := t.job.Name
-	t.job.CA = t.caDir
-	if slices.Contains(t.elsewhere, name) {
+	name := t.name
+	t.unit = t.host.Unit(name, t.caDir)
+	if slices.Contains(t.Elsewhere, name) {
 		return describeElsewhere(name, "it runs elsewhere"), nil
 	}
-	if err := t.job.CheckHost(); err != nil && t.isNamed {
+	if err := t.unit.CheckHost(); err != nil && t.isNamed {
 		return api.FinishStep{}, err
-	} else if !t.job.HasUser() {
+	} else if !t.unit.HasUser() {
 		return describeElsewhere(name, "this machine lacks the package or is a node, so set the job up elsewhere"), nil
 	}
 	b, err := ask(ctx, t.finisher, (*admin.Client).Backups)
@@ -83,11 +83,11 @@ func (t *jobTask) inspect(ctx context.Context) (api.FinishStep, error) {
 		return api.FinishStep{}, err
 	}
 	// A named job is installed anew by each run, because its files do not show whether its first run has succeeded.
-	isDue := t.isNamed && t.Yes || name == "renew" && t.findMovedTree() != ""
-	if t.isInstalled || t.job.IsInstalled(b.Signer) && !isDue {
+	isDue := t.isNamed && t.Yes || name == "renew" && t.host.IsMoveInterrupted()
+	if t.isInstalled || t.unit.IsInstalled(b.Signer) && !isDue {
 		return describe(api.StepDone, "sealmq-%s.timer is enabled", name), nil
 	}
-	if !t.isNamed && !t.job.IsInstalled(b.Signer) {
+	if !t.isNamed && !t.unit.IsInstalled(b.Signer) {
 		return describeWaiting(fmt.Sprintf("add --job %s, with =FILE for its variables, or --elsewhere %[1]s", name),
 			"it is not installed for the restored cluster"), nil
 	}
@@ -108,14 +108,15 @@ func describeElsewhere(job, why string) api.FinishStep {
 
 // inspectInstallation returns the state of a job that is to be installed.
 func (t *jobTask) inspectInstallation(ctx context.Context) (api.FinishStep, error) {
-	if dir := t.job.FindObstacle(); dir != "" {
+	if dir := t.unit.FindObstacle(); dir != "" {
 		return describeWaiting(fmt.Sprintf("mv -T %s %[1]s.old", dir), "%s has the keys of an earlier job", dir), nil
 	}
-	if waiting, found := t.findUnsettled(jobNeeds[t.job.Name]...); found {
+	if waiting, found := t.findUnsettled(jobNeeds[t.name]...); found {
 		return waiting, nil
 	}
 	dir := tree.OfCA(t.caDir)
-	if t.job.Name != "renew" || install.IsRenewTree(dir) {
+	renewTree, isThere := t.host.RenewTree(dir)
+	if t.name != "renew" || isThere {
 		return describe(api.StepPlanned, "install it, and run it once"), nil
 	}
 	copies, err := t.findDataCopies(ctx)
@@ -123,34 +124,18 @@ func (t *jobTask) inspectInstallation(ctx context.Context) (api.FinishStep, erro
 		return describeWaiting("run sealmq renew from a timer of your own, and pass --elsewhere renew instead",
 			"the job needs the directory %s for itself, but a node runs from there", dir), nil
 	}
-	return describe(api.StepPlanned, "move %s to %s, install the job, and run it once", dir, install.RenewTree), err
+	return describe(api.StepPlanned, "move %s to %s, install the job, and run it once", dir, renewTree), err
 }
 
 func (t *jobTask) perform(ctx context.Context) error {
-	if t.job.Name == "renew" {
-		if err := t.moveTree(); err != nil {
+	if t.name == "renew" {
+		moved, err := t.host.MoveTree(tree.OfCA(t.caDir))
+		if err != nil {
 			return err
 		}
+		t.caDir = tree.CADir(moved)
 	}
-	err := cluster.InstallJob(ctx, t.App, &t.job)
+	err := t.unit.Install(ctx)
 	t.isInstalled = err == nil
 	return err
-}
-
-// findMovedTree returns what an interrupted move has left of the directory that the context was named in, or "".
-func (f *finisher) findMovedTree() string {
-	path, err := f.ContextFile()
-	if err != nil {
-		return ""
-	}
-	return install.FindMovedTree(path)
-}
-
-// moveTree gives the directory to the renewal job, and continues with the context there.
-func (f *finisher) moveTree() error {
-	if err := install.MoveTree(tree.OfCA(f.caDir), f.findMovedTree()); err != nil {
-		return err
-	}
-	f.ContextPath, f.caDir = tree.ContextFile(install.RenewTree), tree.CADir(install.RenewTree)
-	return nil
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 
-	"github.com/sealmq/sealmq/cmd/internal/command/access"
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/ca"
@@ -51,7 +50,7 @@ func (f *finisher) adoptNames(ctx context.Context) error {
 	if err != nil || !found.CanSign() {
 		return err
 	}
-	operator, err := access.NewOrgOperator(f.App)
+	operator, err := f.host.NewOrgOperator()
 	if err != nil {
 		return err
 	}

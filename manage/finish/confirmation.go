@@ -24,6 +24,9 @@ const noPart = "0"
 
 var codeForm = regexp.MustCompile(`^[0-9a-f]+-[0-9a-f]+$`)
 
+// IsCode reports whether a text has the form of a code.
+func IsCode(text string) bool { return codeForm.MatchString(text) }
+
 // hashList returns the part of a code for a list, in whatever order.
 func hashList(items [][]byte) string {
 	if len(items) == 0 {
@@ -39,7 +42,7 @@ func hashList(items [][]byte) string {
 
 // isConfirmed reports whether a part of --confirm stands for exactly these items.
 func (f *finisher) isConfirmed(part int, items [][]byte) bool {
-	return f.code != "" && len(items) > 0 && strings.Split(f.code, "-")[part] == hashList(items)
+	return f.Code != "" && len(items) > 0 && strings.Split(f.Code, "-")[part] == hashList(items)
 }
 
 // offerCode puts the hash of the listed items into the code of the result.
@@ -57,7 +60,7 @@ func (f *finisher) offerCode(part int, items [][]byte) {
 
 // adviseOnConfirming returns what the operator must do about a list that is not confirmed.
 func (f *finisher) adviseOnConfirming() string {
-	if f.code != "" {
+	if f.Code != "" {
 		return "the code was not printed for this list. Check the list below again, and pass its code with --confirm"
 	}
 	return "check the list below, and add --confirm"

@@ -10,7 +10,7 @@ import (
 
 // ask makes requests to the cluster, within --timeout.
 func ask[T any](ctx context.Context, f *finisher, request func(*admin.Client, context.Context) (T, error)) (T, error) {
-	ctx, cancel := f.Request(ctx)
+	ctx, cancel := f.RequestContext(ctx)
 	defer cancel()
 	answer, err := request(admin.New(f.client), ctx)
 	return answer, fail.OperatorsOnly(err)

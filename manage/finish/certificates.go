@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/sealmq/sealmq/client/admin"
-	"github.com/sealmq/sealmq/cmd/internal/command/access"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/ca"
@@ -147,7 +146,7 @@ func (t *certificatesTask) perform(ctx context.Context) error {
 
 // renew runs one renewal. It ignores the failures that the code cures, and notes those that only the operator can cure.
 func (t *certificatesTask) renew(ctx context.Context, files []string) error {
-	report, err := access.NewRenewal(t.App, t.caDir).Run(ctx, files)
+	report, err := t.host.NewRenewal(t.caDir).Run(ctx, files)
 	if err != nil {
 		return err
 	}

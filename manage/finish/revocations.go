@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client/admin"
-	"github.com/sealmq/sealmq/cmd/internal/command/access"
 	"github.com/sealmq/sealmq/internal/sys/shell"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/ca"
@@ -23,7 +22,7 @@ var formerIdentities = []string{"operator/admin", "operator/verify", "viewer/ver
 func (f *finisher) listToRevoke() []string {
 	return slices.DeleteFunc(slices.Clone(formerIdentities), func(principal string) bool {
 		_, job, _ := strings.Cut(principal, "/")
-		return slices.Contains(f.elsewhere, job)
+		return slices.Contains(f.Elsewhere, job)
 	})
 }
 
@@ -127,8 +126,8 @@ func (f *finisher) revokeFormer(ctx context.Context) error {
 		return err
 	}
 	for _, name := range r.due {
-		ctx, cancel := f.Request(ctx)
-		err := access.BlockFormer(ctx, f.App, f.client, name)
+		ctx, cancel := f.RequestContext(ctx)
+		err := f.host.Block(ctx, name)
 		cancel()
 		if err != nil {
 			return err
