@@ -283,12 +283,19 @@ type Init struct {
 	Data    string     `json:"data"`
 	Context string     `json:"context"`
 	Nodes   []InitNode `json:"nodes"`
+	First   string     `json:"-"` // the command that writes the bundles of a restored cluster
 }
 
 func (d Init) Render(p *Page) {
 	p.Line("cluster %s in %s", d.Cluster, d.Data)
+	if d.First != "" {
+		p.Line("first: %s", d.First)
+	}
 	next := "status"
 	Tabulate(p, d.Nodes, "NODE, CLIENTS, PEERS, START IT WITH", func(n InitNode) []string {
+		if n.Install != "" {
+			return []string{n.Node, n.Client, n.Peer, n.Install}
+		}
 		if n.Bundle != "" {
 			next = "cluster start"
 			return []string{n.Node, n.Client, n.Peer, "sealmq node install " + shell.Quote(n.Bundle)}
@@ -305,6 +312,8 @@ type InitNode struct {
 	Peer   string `json:"peer"`
 	Config string `json:"config"`
 	Bundle string `json:"bundle,omitempty"` // set if the node has a host of its own
+
+	Install string `json:"-"` // the command that brings a restored node to another host
 }
 
 // NodeCount returns "1 node" or "n nodes".

@@ -177,7 +177,12 @@ func (d BackupOpen) Render(p *Page) {
 		p.Line("the cluster is closed. If these permissions are correct, run: sealmq backup open --yes")
 	case len(d.Unfinished) > 0:
 		p.Line("the cluster is open. The following must still be set up, and sealmq doctor warns until then:")
-		renderUnfinished(p, d.Unfinished)
+		for _, u := range d.Unfinished {
+			if d.Restored && u.Next == doctor.FinishRestore {
+				u.Next = "see below"
+			}
+			renderUnfinished(p, []Unfinished{u})
+		}
 	case d.Backups, d.Restored:
 		p.Line("the cluster is open")
 	default:

@@ -25,6 +25,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/internal/credentials"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
@@ -32,6 +33,7 @@ import (
 	"github.com/sealmq/sealmq/manage/organisation"
 	"github.com/sealmq/sealmq/manage/renewal"
 	"github.com/sealmq/sealmq/manage/restore"
+	"github.com/sealmq/sealmq/manage/tree"
 )
 
 // Options are the operator's choices for one run.
@@ -39,7 +41,7 @@ type Options struct {
 	Kit         *restore.KitRenewal
 	Destination string   // of the new backups; "" for the kit's
 	Jobs        []string // the jobs to install on this machine
-	Elsewhere   []string // the jobs that still run on another machine
+	Elsewhere   []string // the jobs that still run on another machine; later runs remember them
 	Code        string   // confirms the listed names and certificates; it is empty, or passes [IsCode]
 
 	NotRehearsal bool
@@ -71,6 +73,7 @@ type finisher struct {
 	caDir     string
 	restored  time.Time // when the cluster was restored
 	ownIssued time.Time // when the certificate of this invocation was issued
+	locks     []files.File
 	result    api.BackupFinish
 }
 
@@ -81,6 +84,15 @@ func Run(ctx context.Context, e ops.Env, host Host, c *client.Client, o Options)
 		Names: []api.Statement{}, History: []api.Statement{}, Certificates: []api.DoubtedCertificate{},
 	}}
 	if err := f.checkRestore(ctx); err != nil {
+		return nil, err
+	}
+	defer f.unlock()
+	if f.Yes {
+		if err := f.lockTree(tree.OfCA(f.caDir)); err != nil {
+			return nil, err
+		}
+	}
+	if err := f.recallElsewhere(); err != nil {
 		return nil, err
 	}
 	for _, s := range f.listSteps() {

@@ -71,7 +71,7 @@ func (t *jobTask) inspect(ctx context.Context) (api.FinishStep, error) {
 	name := t.name
 	t.unit = t.host.Unit(name, t.caDir)
 	if slices.Contains(t.Elsewhere, name) {
-		return describeElsewhere(name, "it runs elsewhere"), nil
+		return describeElsewhere(name, "it runs elsewhere, until you add --job "+name), nil
 	}
 	if err := t.unit.CheckHost(); err != nil && t.isNamed {
 		return api.FinishStep{}, err
@@ -129,7 +129,11 @@ func (t *jobTask) inspectInstallation(ctx context.Context) (api.FinishStep, erro
 
 func (t *jobTask) perform(ctx context.Context) error {
 	if t.name == "renew" {
+		_, wasThere := t.host.RenewTree(tree.OfCA(t.caDir))
 		moved, err := t.host.MoveTree(tree.OfCA(t.caDir))
+		if err == nil && !wasThere { // The move has copied the lock's file.
+			err = t.lockTree(moved)
+		}
 		if err != nil {
 			return err
 		}

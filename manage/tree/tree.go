@@ -10,6 +10,8 @@
 //	DIR/bundles/n1.bundle     all that the host of a node needs
 //	DIR/node.env, node.allow  the settings that all bundles share
 //	DIR/start-permit          exists until the cluster has started
+//	DIR/finish.lock           locked while "sealmq backup finish" changes something
+//	DIR/jobs-elsewhere        the jobs that it leaves on other machines
 //	DIR/id/NAME/              one identity
 //	DIR/nodes/n1/config.toml  the configuration for `sealmq server`
 //	DIR/nodes/n1/root.key     decrypts data/
@@ -29,6 +31,12 @@ import (
 
 // CADir returns the directory that contains a tree's CAs.
 func CADir(dir string) string { return filepath.Join(dir, "ca") }
+
+// FinishLock returns the path of the file that a run of "sealmq backup finish" locks.
+func FinishLock(dir string) string { return filepath.Join(dir, "finish.lock") }
+
+// JobsElsewhereFile returns the path of the list of jobs that still run on other machines after a restore.
+func JobsElsewhereFile(dir string) string { return filepath.Join(dir, "jobs-elsewhere") }
 
 // TrustFile returns the path of a CA's public certificate for the tree's contexts and other clients. The file is
 // outside [CADir], because that directory may be moved to another machine.

@@ -1,13 +1,17 @@
 package backup
 
 import (
+	"cmp"
 	"fmt"
+	"net"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/sealmq/sealmq/cmd/internal/clidoc"
+	"github.com/sealmq/sealmq/internal/sys/shell"
 	"github.com/sealmq/sealmq/manage/api"
+	"github.com/sealmq/sealmq/manage/bundle"
 	"github.com/sealmq/sealmq/manage/restore"
 	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/storage"
@@ -56,6 +60,7 @@ func describeResult(kind string, r *restore.Result, began time.Time) api.Restore
 func describeRestore(r *restore.Result, began time.Time, hasOperatorListener bool) api.Restored {
 	d := describeResult("BackupRestore", r, began)
 	d.Cluster = new(clidoc.InitOf(r.Cluster, tree.ContextFile(r.Cluster.Dir)))
+	adviseOnRemoteNodes(d.Cluster)
 	d.Setup.NotCarried = slices.DeleteFunc(d.Setup.NotCarried, func(u api.Unfinished) bool {
 		return u.Name == "operator.listen" && hasOperatorListener
 	})
@@ -63,6 +68,25 @@ func describeRestore(r *restore.Result, began time.Time, hasOperatorListener boo
 	d.Dropped = api.StatementsOf(r.Dropped...).Items
 	d.Unconfirmed = r.Unconfirmed
 	return d
+}
+
+// adviseOnRemoteNodes adds the commands that install the nodes which are not on loopback. The first node has the data.
+func adviseOnRemoteNodes(d *api.Init) {
+	bundles := "sealmq --context " + shell.Quote(d.Context) + " node bundle"
+	for i := range d.Nodes {
+		n := &d.Nodes[i]
+		host, _, _ := net.SplitHostPort(n.Peer)
+		if host == "localhost" || net.ParseIP(host).IsLoopback() {
+			continue
+		}
+		d.First = cmp.Or(d.First, bundles) + " " + n.Node
+		install := "ssh " + shell.Quote("root@"+host) + " sealmq node install -"
+		if i == 0 {
+			n.Install = bundles + " " + n.Node + " --with-data | " + install
+		} else {
+			n.Install = install + " <" + shell.Quote(bundle.Path(d.Data, n.Node))
+		}
+	}
 }
 
 // clusterSettings returns the settings of a layout as "sealmq cluster set" takes them. l may be nil.

@@ -36,6 +36,9 @@ context that the restore wrote. Without --yes, it only prints its plan. The step
 The command then runs "sealmq doctor". You can interrupt and repeat it at any time. It
 shows the clocks and a clock hold, but never confirms them.
 
+With --yes, the command remembers --elsewhere until a later --job names that job. It exits
+with 6 while another run with --yes is at work in the same directory.
+
 Names and certificates that only a node vouches for are listed with a code. Check them,
 and pass the code with --confirm. Backups do not wait for that.
 
