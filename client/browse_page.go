@@ -24,6 +24,8 @@ const (
 	openerBytes = 2 << 20
 )
 
+var errClusterReceipt = errors.New("this is one of the cluster's receipts, which sealmq receipt recv reads")
+
 // browsePage is one reply of a peek or replay, with the messages that are opened from it.
 type browsePage struct {
 	mailbox string
@@ -31,6 +33,8 @@ type browsePage struct {
 	follow  bool
 	reader  *reader // nil if the reply has no bodies
 	reply   wire.BrowseReply
+
+	anySender bool // see browser
 
 	messages []browsedMessage
 	opening  sync.WaitGroup
@@ -109,7 +113,9 @@ func (p *browsePage) takeMessage(ctx context.Context, i int) (*StoredMessage, er
 	if b.failed != nil {
 		return nil, b.failed
 	}
-	if b.Message != nil {
+	if b.Message != nil && p.anySender {
+		b.Message.session = b.session
+	} else if b.Message != nil {
 		r := p.readerOf(b.State)
 		accept := func() *Error { return r.acceptSender(ctx, b.Message, b.session, r.c.now()) }
 		err := accept()
@@ -168,8 +174,7 @@ func (p *browsePage) unseal(ctx context.Context, b *browsedMessage, it *wire.Bro
 	b.ID = item.Header.ID
 	switch {
 	case item.Header.Type != wire.BodySealed:
-		e := errs.New(CodeUnsupported, nil, "this is one of the cluster's receipts, which sealmq receipt recv reads")
-		return &refusal{err: e}
+		return &refusal{err: errs.New(CodeUnsupported, errClusterReceipt, "")}
 	case len(item.Sealed) < wire.SealedMinBytes:
 		return &refusal{err: badSeal(errors.New("it is truncated"))}
 	}

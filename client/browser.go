@@ -26,6 +26,7 @@ const (
 type browser struct {
 	box            *mailbox
 	replay, follow bool
+	anySender      bool    // senders are not judged, so the program must not get the messages
 	left           int     // how many more messages are wanted; 0 for all
 	position       *uint64 // see [ReplayOptions.Position]; only the program's goroutine writes to it
 	cursor         *Cursor // likewise
@@ -150,7 +151,7 @@ func (b *browser) fetchPage(ctx context.Context) (*browsePage, error) {
 	}
 	ctx, stop := pace.WithDeadline(ctx)
 	defer stop()
-	page := &browsePage{mailbox: b.box.name, replay: b.replay, follow: b.follow}
+	page := &browsePage{mailbox: b.box.name, replay: b.replay, follow: b.follow, anySender: b.anySender}
 	var err error
 	if page.reader, err = b.resolveMailbox(ctx); err != nil {
 		return nil, err

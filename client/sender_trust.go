@@ -61,12 +61,16 @@ func (r *reader) wasStoredBy(m *Message, end, now time.Time) bool {
 	if m.session.imported.Load() {
 		m.Principal = ""
 	}
-	stored := m.StoredAt
-	if m.Principal == "" { // An import may have stored it anew.
-		stored = m.SentAt
-	}
 	ttl := max(r.longestTTL(), defaultTTL) // Nothing records that a shorter setting was once the default.
-	return !stored.After(end) && (r.expired || !now.After(end.Add(ttl+expiredAfter)))
+	return !m.firstStoredAt().After(end) && (r.expired || !now.After(end.Add(ttl+expiredAfter)))
+}
+
+// firstStoredAt returns the time by which a message is judged. Without a principal, an import may have stored it anew.
+func (m *Message) firstStoredAt() time.Time {
+	if m.Principal == "" {
+		return m.SentAt
+	}
+	return m.StoredAt
 }
 
 // noteImport asks whether the storage time of a message is that of an import. An import keeps the session ids, so the
