@@ -33,7 +33,7 @@ func newBenchSite(b *testing.B, bodyBytes int) *benchSite {
 			b.Fatal(err)
 		}
 	}
-	cluster, err := local.Provision(local.Options{Dir: b.TempDir(), Nodes: 3, Groups: 4, EnforceNames: true})
+	cluster, err := local.Provision(local.Options{Dir: b.TempDir(), Nodes: 3, Groups: 4})
 	check(err)
 	cluster.Logger = func(string) *slog.Logger { return slog.New(slog.DiscardHandler) }
 	harness.Start(b, cluster)

@@ -95,7 +95,7 @@ func StartWith(t testing.TB, o Options) *Cluster {
 	t.Helper()
 	c := &Cluster{t: t, o: o}
 	created, err := local.Provision(local.Options{
-		Dir: filepath.Join(t.TempDir(), "sealmq"), Nodes: cmp.Or(o.Nodes, 1), EnforceNames: o.EnforceNames,
+		Dir: filepath.Join(t.TempDir(), "sealmq"), Nodes: cmp.Or(o.Nodes, 1),
 	})
 	c.must(err, "creating the cluster")
 	c.tree, c.id = created, hex.EncodeToString(created.Nodes[0].Options.Cluster[:])

@@ -35,7 +35,7 @@ func (c *cluster) startEnforcing(ctx context.Context, names []string) error {
 	for _, name := range names {
 		commands = append(commands, "id new "+name, "org title "+name+" "+name+".>")
 	}
-	return c.start(ctx, "--enforce-names", commands...)
+	return c.start(ctx, "", commands...)
 }
 
 // credentialsFile returns the place of the credentials file of an identity.
@@ -51,7 +51,7 @@ func (c *cluster) startForCases(ctx context.Context, unenforced bool) error {
 	for _, name := range []string{sender, receiver} {
 		commands = append(commands, "org title "+name+" >", "id pack "+name+" --out "+name+".creds")
 	}
-	return c.start(ctx, "--enforce-names", commands...)
+	return c.start(ctx, "", commands...)
 }
 
 // start creates one node with two mail groups and further flags of sealmq init, starts it, and runs commands. Every

@@ -59,7 +59,7 @@ var harmless = []string{
 	"job install", "key new", "key rotate", "kubernetes roll", "kubernetes secrets", "login", "mailbox create",
 	"mailbox label", "mailbox retry", "mailbox set", "node add", "node adopt", "node bundle", "node cancel",
 	"node install", "outbox init", "outbox relay", "outbox resend", "outbox retry",
-	"node restart-all", "org adopt", "org enforce", "org init", "org renew", "org upload", "publish", "quota set",
+	"node restart-all", "org adopt", "org init", "org renew", "org upload", "publish", "quota set",
 	"receipt update", "renew", "send", "server", "service add", "service apply", "service export", "service request",
 	"service update", "sidecar", "trust allow-earlier", "trust org add", "unblock", "unpack",
 }

@@ -23,7 +23,7 @@ const (
 	Certificate   = "client.crt"
 	TLSKey        = "client.key"
 	Request       = "client.csr"     // until there is a certificate
-	NamesEnforced = "names.enforced" // empty; the certificate for the request must enforce names
+	NamesEnforced = "names.enforced" // empty; versions up to 0.7.0 wrote it beside a request
 	Identity      = "identity.key"
 	Lineage       = "identity.former"
 	NextIdentity  = "identity.next"     // during a rekey

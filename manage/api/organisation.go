@@ -10,12 +10,12 @@ import (
 	"github.com/sealmq/sealmq/manage/doctor"
 )
 
-// Organisation is the result of "org init", "org show" and "org enforce".
+// Organisation is the result of "org init" and "org show".
 type Organisation struct {
 	Kind        string `json:"kind"`
 	Key         string `json:"key"`
 	Fingerprint string `json:"fingerprint"`
-	EnforcedAt  Time   `json:"enforced_at,omitzero"` // absent while unsigned names are accepted
+	EnforcedAt  Time   `json:"enforced_at,omitzero"` // absent until the cluster is migrated, and for a partner
 	// ExternalKey is the name of the key in an HSM or KMS. It is absent for a file, and where the key is not.
 	ExternalKey string `json:"external_key,omitempty"`
 
@@ -39,7 +39,7 @@ func (d Organisation) Render(p *Page) {
 	if d.EnforcedAt != (Time{}) {
 		p.Line("unsigned names are refused since %s", d.EnforcedAt)
 	} else if d.HasCAs {
-		p.Line("unsigned names are accepted")
+		p.Line("the migration to signed names is not finished. Continue with: sealmq org init")
 	}
 }
 
@@ -88,14 +88,12 @@ type OrganisationStatus struct {
 	Services   int            `json:"services"`
 	Unsigned   []string       `json:"unsigned"`
 	Untitled   []MissingTitle `json:"untitled"`
-	Lenient    []string       `json:"not_enforcing"`
+	Unmigrated []string       `json:"not_enforcing"`
 	EndSoon    []Statement    `json:"expiring"`
 	NotRenewed []Statement    `json:"not_renewed"`     // statements that the cluster has, and the register lacks
 	FormerKey  []string       `json:"with_former_key"` // services whose certificates name a replaced key
 
 	MayLag []string `json:"may_have_former_key,omitempty"` // services that are not known to start with the current key
-	// MayBeLenient has the services that are not known to start with a certificate that enforces names.
-	MayBeLenient []string `json:"may_not_enforce,omitempty"`
 
 	Successors []UnsignedSuccessor `json:"unsigned_successors,omitempty"`
 
@@ -121,9 +119,9 @@ type MissingTitle struct {
 func OrganisationStatusOf(n *doctor.Names, notRenewed []*org.Statement) OrganisationStatus {
 	d := OrganisationStatus{
 		Kind: "OrganisationStatus", Services: len(n.Services), Messages: n.Messages, Untitled: []MissingTitle{},
-		Unsigned: append([]string{}, n.Unsigned()...), Lenient: append([]string{}, n.Lenient()...),
+		Unsigned: append([]string{}, n.Unsigned()...), Unmigrated: append([]string{}, n.Unmigrated()...),
 		EndSoon: StatementsOf(n.EndSoon...).Items, NotRenewed: StatementsOf(notRenewed...).Items,
-		FormerKey: append([]string{}, n.WithFormerKey()...), MayLag: n.MayLag, MayBeLenient: n.MayBeLenient,
+		FormerKey: append([]string{}, n.WithFormerKey()...), MayLag: n.MayLag,
 	}
 	if n.Key != [32]byte{} {
 		d.Key = hex.EncodeToString(n.Key[:])
@@ -194,16 +192,9 @@ func (d OrganisationStatus) Render(p *Page) {
 	if len(d.EndSoon) > 0 {
 		p.Line("\n%d statement(s) expire soon. Renew them with: sealmq renew", len(d.EndSoon))
 	}
-	switch {
-	case len(d.Lenient) > 0:
-		p.Line("\n%d service(s) accept unsigned names, such as %s. To change that: sealmq org enforce",
-			len(d.Lenient), d.Lenient[0])
-	case d.Services > 0:
-		p.Line("the newest certificate of every service refuses unsigned names")
-	}
-	if len(d.MayBeLenient) > 0 {
-		p.Line("\n%d service(s) may still start without enforcing names, such as %s.\nTo change that, %s",
-			len(d.MayBeLenient), d.MayBeLenient[0], doctor.UpdateCredentials)
+	if len(d.Unmigrated) > 0 {
+		p.Line("\n%d service(s) have a certificate from before signed names, such as %s. Continue with: sealmq org "+
+			"init", len(d.Unmigrated), d.Unmigrated[0])
 	}
 }
 

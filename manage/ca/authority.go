@@ -30,7 +30,11 @@ func (c KeyChoice) CreateAuthorities(dir string, cluster [16]byte) (Authorities,
 	if err != nil {
 		return nil, err
 	}
-	if _, err := c.CreateOrganisation(dir); err != nil {
+	organisation, err := c.CreateOrganisation(dir)
+	if err != nil {
+		return nil, err
+	}
+	if err := organisation.Enforce(); err != nil {
 		return nil, err
 	}
 	all := Authorities{}

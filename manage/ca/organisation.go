@@ -44,8 +44,10 @@ var ErrReplacedBefore = errors.New("the organisation's key has been replaced bef
 // Organisation is the key that signs names and titles, with the register of what it has signed. Renewals go by the
 // register. What a name's key is, and what it may own, is never taken from the cluster.
 type Organisation struct {
-	Signer   org.Signer
-	Enforced time.Time // zero while clients accept unsigned names
+	Signer org.Signer
+	// Enforced is when the cluster was created, or when its migration to signed names ended. It is zero before that, and
+	// for a partner without CAs.
+	Enforced time.Time
 
 	dir     string
 	key     crypto.Signer // nil if it is kept elsewhere
@@ -193,7 +195,8 @@ func (o *Organisation) ProbeKey() error {
 // ExternalName returns the name that the signing program has for the key, or "" if the key is a file or is not here.
 func (o *Organisation) ExternalName() string { return signing.NameOf(o.key) }
 
-// Enforce makes the certificates that are issued from now on refuse unsigned names.
+// Enforce sets the time of the enforcement, unless there is one. In a certificate, that time ends the messages for
+// which a pin stands in for a signature, and makes a client of version 0.7.0 refuse unsigned names.
 func (o *Organisation) Enforce() error {
 	if o.Enforced.IsZero() {
 		o.Enforced = time.UnixMilli(time.Now().UnixMilli())

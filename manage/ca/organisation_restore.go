@@ -170,8 +170,8 @@ func (o *Organisation) takeReportedPastName(name *org.Statement) error {
 	return writeStatement(o.unconfirmedRegister().historyFileOf(name), name)
 }
 
-// restoreEnforcement turns the enforcement of names on if one of these DER certificates has it, and was signed by the
-// directory's CA.
+// restoreEnforcement enforces names. It takes the time from one of these DER certificates that the directory's CA has
+// signed, because their holders refuse a renewal with a later one.
 func (o *Organisation) restoreEnforcement(certificates [][]byte) error {
 	authority, err := pki.LoadAuthority(o.dir, pki.Client)
 	if err != nil || !o.Enforced.IsZero() {
@@ -184,10 +184,10 @@ func (o *Organisation) restoreEnforcement(certificates [][]byte) error {
 		}
 		if m, _ := org.MembershipOf(c.X509()); m != nil && !m.Enforced.IsZero() && authority.Check(c) == nil {
 			o.Enforced = m.Enforced
-			return o.savePublicFile()
+			break
 		}
 	}
-	return nil
+	return o.Enforce()
 }
 
 // Unconfirmed returns the statements that wait for [Organisation.Adopt]: those for the register, and the names for the

@@ -35,7 +35,7 @@ func explainCheck(c client.MailboxCheck, explained wire.Troubles) findings {
 			advise("as the owner: sealmq mailbox create %s --ensure", c.Name)
 	}
 	if c.Unsigned != nil || troubles&wire.TroubleUnsigned != 0 {
-		f := e.addCause("unsigned", true, "topics skip the mailbox, and senders that enforce signed names refuse it",
+		f := e.addCause("unsigned", true, "topics skip the mailbox, and senders refuse it",
 			"the owner lacks a valid signed name or title")
 		f.advise("as an operator: sealmq org status")
 		if c.Unsigned != nil {

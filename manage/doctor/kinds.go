@@ -116,7 +116,6 @@ var (
 	buildOld            = kind(Warning, "build_old", "a node runs an old build")
 	dataKeysOld         = kind(Warning, "data_keys_old", "a node's data keys are old")
 	grantWide           = kind(Warning, "grant_wide", "a grant gives far-reaching permissions")
-	namesNotEnforced    = kind(Warning, "names_not_enforced", "a node could impersonate a service on first contact")
 	namesUnsigned       = kind(Warning, "names_unsigned", "the organisation has not signed some names or owners")
 	titlesOverlap       = kind(Note, "titles_overlap", "several services may own the same mailboxes")
 	successorUnsigned   = kind(Warning, "successor_unsigned", "the organisation has not signed the key of a rekey")

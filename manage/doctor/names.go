@@ -28,8 +28,6 @@ type Names struct {
 
 	// MayLag has the services that are not known to start with Key, if that has replaced another key.
 	MayLag []string
-	// MayBeLenient has the services from before the enforcement that are not known to start with it.
-	MayBeLenient []string
 
 	Messages, Occupied uint64 // the stored messages, and the mailboxes that have them
 }
@@ -38,7 +36,7 @@ type Names struct {
 type Service struct {
 	Name     string
 	Until    time.Time // when its signed name expires; zero if it has none for the key of its mailboxes
-	Enforces bool      // its newest certificate refuses unsigned names
+	Enforces bool      // its newest certificate names an organisation, and the time of the enforcement
 
 	// UnsignedKey is the fingerprint of a key of its mailboxes that only succeeds the signed one, or empty.
 	UnsignedKey string
@@ -84,12 +82,10 @@ func ReadNames(ctx context.Context, c *client.Client, key [32]byte) (*Names, err
 	if s.otherKeys, err = findOtherKeys(ctx, c, s.Key); err != nil {
 		return nil, err
 	}
-	if s.Rules != nil && (s.Rules.Signer.Endorsement != nil || !s.Rules.Enforced.IsZero()) {
-		pending, err := listPendingServices(ctx, c, s.now)
-		if err != nil {
+	if s.Rules != nil && s.Rules.Signer.Endorsement != nil {
+		if s.MayLag, err = listPendingServices(ctx, c, s.now); err != nil {
 			return nil, err
 		}
-		s.addPending(pending)
 	}
 	names := s.buildResult()
 	markBlockedOwners(ctx, c, names.Untitled)
@@ -177,21 +173,6 @@ func (s *nameSurvey) ensureService(name string) *Service {
 	return s.services[name]
 }
 
-// addPending notes what the services with a pending renewal may lack when they start.
-func (s *nameSurvey) addPending(names []string) {
-	if s.Rules.Signer.Endorsement != nil {
-		s.MayLag = names
-	}
-	signedUnderEnforcement := func(st *org.Statement) bool {
-		return st.Kind == org.Name && !st.Since.Before(s.Rules.Enforced)
-	}
-	for _, name := range names {
-		if !s.Rules.Enforced.IsZero() && !slices.ContainsFunc(s.about[name], signedUnderEnforcement) {
-			s.MayBeLenient = append(s.MayBeLenient, name)
-		}
-	}
-}
-
 // addMailbox counts a mailbox's messages, and records its owner's key and whether a title covers it. The grants suggest
 // the pattern for a missing title.
 func (s *nameSurvey) addMailbox(box *client.Mailbox, grants []admin.Grant) {
@@ -269,8 +250,8 @@ func (n *Names) Unsigned() []string {
 	return n.filterServiceNames(func(s Service) bool { return s.Until.IsZero() })
 }
 
-// Lenient returns the names of the services whose certificates accept unsigned names.
-func (n *Names) Lenient() []string {
+// Unmigrated returns the names of the services whose certificates are from before the migration to signed names.
+func (n *Names) Unmigrated() []string {
 	return n.filterServiceNames(func(s Service) bool { return !s.Enforces && !s.issued.IsZero() })
 }
 
@@ -284,7 +265,7 @@ const FollowReplacement = "finish the replacement where the CAs are: sealmq org 
 	"first copy its newest org.pem there. If nobody has the newest key, it is lost or a thief's: see " +
 	"docs/operating/organisation.md"
 
-// UpdateCredentials says what to do about [Names.MayLag] and [Names.MayBeLenient].
+// UpdateCredentials says what to do about [Names.MayLag].
 const UpdateCredentials = "let each connect once. If it has a credentials file, first run sealmq service update " +
 	"FILE --yes, and deploy that file. Replace other read-only certificates too"
 
@@ -298,20 +279,13 @@ func (n *Names) filterServiceNames(is func(Service) bool) (names []string) {
 	return names
 }
 
-// checkSignedNames reports gaps that would let a node impersonate a service, such as names that are not enforced or a
-// replaced organisation key. It also reports names and titles that are missing, overlap or expire soon.
+// checkSignedNames reports gaps that would let a node impersonate a service, such as a replaced organisation key.
+// It also reports names and titles that are missing, overlap or expire soon.
 func (d *diagnosis) checkSignedNames(n *Names) {
 	const named = 5
-	if lenient := n.Lenient(); len(lenient) > 0 {
-		next := "sealmq org enforce"
-		if n.Key == [32]byte{} {
-			next = "sealmq org init, and then: " + next
-		}
-		d.add(namesNotEnforced, "", "%d service(s) accept any key on first contact, such as %s", len(lenient),
-			joinList(lenient[:min(len(lenient), named)])).advise("where the CAs are: %s", next)
-	} else if lagging := n.MayBeLenient; len(lagging) > 0 {
-		d.add(namesNotEnforced, "", "%d service(s) may still start without enforcing names, such as %s", len(lagging),
-			joinList(lagging[:min(len(lagging), named)])).advise(UpdateCredentials)
+	if early := n.Unmigrated(); len(early) > 0 {
+		d.add(namesUnsigned, "certificates", "%d service(s) have a certificate from before signed names, such as %s",
+			len(early), joinList(early[:min(len(early), named)])).advise("where the CAs are: sealmq org init")
 	}
 	if n.Key == [32]byte{} {
 		return

@@ -58,8 +58,8 @@ func TestNameFindings(t *testing.T) {
 		stored      [][]byte
 	}{
 		{"", "", enforcing, [][]byte{name, title}},
-		{"names_not_enforced", "sealmq org init", certificate(ca), nil},
-		{"names_not_enforced", "are: sealmq org enforce", member(time.Time{}), [][]byte{name, title}},
+		{"names_unsigned", "sealmq org init", certificate(ca), nil},
+		{"names_unsigned", "are: sealmq org init", member(time.Time{}), [][]byte{name, title}},
 
 		{"names_unsigned", "no signed name, such as shop", enforcing, [][]byte{title}},
 		{"names_unsigned", "no signed name", enforcing, [][]byte{signed(foreign, "shop", "", 0, 365), title}},

@@ -20,7 +20,7 @@ func (s *Security) listStatements() []*org.Statement {
 }
 
 // findOverlappingOwners finds the overlaps that involve a grant without a title. Nodes go by grants alone, so such a
-// service can delete the other's mailboxes, whether or not names are enforced.
+// service can delete the other's mailboxes.
 func (d *diagnosis) findOverlappingOwners(s *Security) {
 	type scope struct{ subject, resource string }
 	owners, titled, listed := slices.Clone(s.listStatements()), map[scope]bool{}, map[scope]bool{}

@@ -102,7 +102,7 @@ func TestSecurityFindings(t *testing.T) {
 		{"no_address_rule", func() { f.Security.Addresses[0].Subject = "apps.>" }},
 		{"no_address_rule", func() { f.Security.Addresses[0].Ranges = []netip.Prefix{netip.MustParsePrefix("::/0")} }},
 
-		{"names_not_enforced", func() { f.Security.Names.Services[0].Enforces = false }},
+		{"names_unsigned", func() { f.Security.Names.Services[0].Enforces = false }},
 		{"org_key_replaced", func() { f.Security.Names.Replaced = true }},
 		{"org_key_replaced", func() { f.Security.Names.Key = [32]byte{2} }},
 		{"names_unsigned", func() { f.Security.Names.Services[0].Until = time.Time{} }},

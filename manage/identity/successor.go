@@ -77,6 +77,6 @@ func (s Successor) signAndUpload(ctx context.Context, lifetime time.Duration) er
 		return err
 	}
 	return s.Ask(ctx, func(ctx context.Context, c *client.Client) error {
-		return renewal.GiveStatementsSoon(ctx, c, s.Signer, ca.Encode(signed))
+		return renewal.GiveStatements(ctx, c, s.Signer, ca.Encode(signed))
 	})
 }

@@ -37,8 +37,6 @@ type Options struct {
 	Shared bool
 	// ClassicalClients keeps Shared from requiring ML-KEM of clients.
 	ClassicalClients bool
-	// EnforceNames makes the certificates of services refuse names that the organisation has not signed.
-	EnforceNames bool
 	// Keys says where the keys of new CAs and of a new organisation are kept.
 	Keys ca.KeyChoice
 	// OperatorListener makes each node serve metrics and probes, at the port that the [TargetsFile] names.
@@ -231,28 +229,10 @@ func newLocalMembers(n, port int) ([]broker.Member, error) {
 	return members, nil
 }
 
-// ApplyEnforcement makes the organisation of the tree in dir enforce names, if the options ask for that.
-func (o Options) ApplyEnforcement(dir string) error {
-	if !o.EnforceNames {
-		return nil
-	}
-	signer, err := ca.OpenOrganisation(tree.CADir(dir))
-	if err != nil {
-		return err
-	}
-	if signer == nil {
-		return &OptionError{"enforce-names", true, "the CAs have no organisation"}
-	}
-	return signer.Enforce()
-}
-
 // makeTree creates the CAs and the files of all nodes in dir, and then calls o.Complete.
 func makeTree(o Options, dir string, cluster [16]byte) error {
 	all, err := o.Keys.CreateAuthorities(tree.CADir(dir), cluster)
 	if err != nil {
-		return err
-	}
-	if err := o.ApplyEnforcement(dir); err != nil {
 		return err
 	}
 	for _, m := range o.Members {

@@ -3,9 +3,7 @@ package organisation
 import (
 	"context"
 	"errors"
-	"fmt"
 
-	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/internal/signing"
 	"github.com/sealmq/sealmq/internal/sys/shell"
 	"github.com/sealmq/sealmq/manage/ca"
@@ -36,7 +34,10 @@ func (o *Operator) Create(ctx context.Context, dirIsNamed bool) (*ca.Organisatio
 	if !o.Keys.MatchesOrganisation(found) {
 		return nil, fail.Exists("the organisation already has another key", "to replace it, add --replace")
 	}
-	return found, o.putKeyIntoUse(ctx, found, false)
+	if err := o.putKeyIntoUse(ctx, found, false); err != nil {
+		return nil, err
+	}
+	return found, o.enforceIfSigned(ctx, found)
 }
 
 // createKey creates the organisation, unless the cluster already has one. hasFiles says that only the public file is
@@ -101,7 +102,7 @@ func (o *Operator) putKeyIntoUse(ctx context.Context, found *ca.Organisation, re
 			o.Say("signed %s", s.Subject)
 		}
 	}
-	if err := o.renewAndUpload(ctx, found, false); err != nil {
+	if err := o.renewAndUpload(ctx, found); err != nil {
 		return err
 	}
 	if ca.HasAuthorities(o.Dir) {
@@ -116,39 +117,17 @@ func (o *Operator) putKeyIntoUse(ctx context.Context, found *ca.Organisation, re
 	return nil
 }
 
-// Enforce renews the certificates of all services so that they refuse unsigned names. Without force, it first checks
-// that all services and mailboxes are signed. The operator must have confirmed it, unless names are enforced already.
-func (o *Operator) Enforce(ctx context.Context, found *ca.Organisation, force, confirmed bool) error {
-	if !ca.HasAuthorities(o.Dir) {
-		return fail.NotFound("run this where the CAs are. Names that you add with sealmq trust org add are always "+
-			"enforced", "there are no CAs in %s", o.Dir)
+// enforceIfSigned ends the migration of a cluster once all its services and mailboxes are signed.
+func (o *Operator) enforceIfSigned(ctx context.Context, found *ca.Organisation) error {
+	if !found.Enforced.IsZero() || o.Offline || !ca.HasAuthorities(o.Dir) {
+		return nil
 	}
 	names, err := o.readNames(ctx, found)
-	if err != nil {
-		return err
-	}
-	if unsigned := len(names.Unsigned()); unsigned+len(names.Untitled) > 0 && !force {
-		return &fail.Error{Exit: fail.ExitUsage, Code: string(client.CodePreconditionFailed),
-			Message: fmt.Sprintf("%d service(s) are not signed and %d title(s) are missing, so their messages "+
-				"would be refused", unsigned, len(names.Untitled)),
-			Hint: "sealmq org status prints the commands that sign them. To enforce anyway, add --force"}
-	}
-	if found.Enforced.IsZero() {
-		o.Say("%d message(s) are stored in %d mailbox(es). Those whose sender is not signed open only for a "+
-			"receiver that has pinned the sender, or that runs sealmq trust add", names.Messages, names.Occupied)
-		if !confirmed {
-			return fail.Usage("enforcement cannot be turned off by a renewal: add --yes to confirm")
-		}
-	}
-	if err := ca.ProbeKeys(o.Dir, ca.AnyKey); err != nil {
+	if err != nil || len(names.Unsigned())+len(names.Untitled) > 0 {
 		return err
 	}
 	if err := found.Enforce(); err != nil {
 		return err
 	}
-	if err := o.renewAndUpload(ctx, found, force); err != nil {
-		return err
-	}
-	o.Say("copy the new certificates to services with read-only files, and create a new recovery kit")
-	return nil
+	return o.renewAndUpload(ctx, found)
 }

@@ -53,8 +53,7 @@ func (o *Operator) Upload(ctx context.Context, found *ca.Organisation) (int, err
 }
 
 // renewAndUpload renews the certificates that lack the organisation's key or its enforcement, and uploads the register.
-// For acceptMissing, see [renewal.Renewal].
-func (o *Operator) renewAndUpload(ctx context.Context, found *ca.Organisation, acceptMissing bool) error {
+func (o *Operator) renewAndUpload(ctx context.Context, found *ca.Organisation) error {
 	if !ca.HasAuthorities(o.Dir) {
 		valid, _, err := found.Renew(ca.OpenRegister(o.Dir))
 		if err != nil {
@@ -62,8 +61,9 @@ func (o *Operator) renewAndUpload(ctx context.Context, found *ca.Organisation, a
 		}
 		return o.uploadRegister(ctx, found, valid)
 	}
-	o.Renewal.CA, o.Renewal.Offline, o.Renewal.AcceptMissing = o.Dir, o.Offline, acceptMissing
-	d, err := provision.Renew(ctx, o.Renewal, nil)
+	run := *o.Renewal // A Renewal serves one run.
+	run.CA, run.Offline = o.Dir, o.Offline
+	d, err := provision.Renew(ctx, &run, nil)
 	if d != nil {
 		renewed := slices.DeleteFunc(d.Items, func(c api.CertificateItem) bool { return !c.Renewed })
 		o.Say("renewed %d certificate(s)", len(renewed))

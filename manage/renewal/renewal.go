@@ -40,9 +40,6 @@ type Renewal struct {
 	Life    time.Duration // lifetime of the new certificates; 0 keeps each certificate's lifetime
 	Hosts   []string      // if set, these DNS names and IP addresses replace those in the certificates of one node
 
-	// AcceptMissing makes an owner of mailboxes without a known certificate a notice instead of a failure.
-	AcceptMissing bool
-
 	Unattended *bool // if set, marks the named certificates as unattended, or removes the mark
 	Force      bool  // retire the old CAs even if clients have not connected with their renewals
 
@@ -590,7 +587,7 @@ func (r *Renewal) reportMissingCertificates() (items []Item) {
 			"client.crt or credentials file here and run: sealmq renew FILE. If it is no longer used, end its "+
 			"access: sealmq block %[1]s. After a restore with --new-ca, it needs a new certificate: see "+
 			"docs/reference/restore.md", name)
-		if r.surveyed.owners[name] && !r.AcceptMissing {
+		if r.surveyed.owners[name] {
 			r.report.addOutcome(name, &ca.Error{Kind: ca.NotFound, Message: message})
 		} else { // A grant can be made before its service exists.
 			r.Say("%s", message)

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
@@ -119,15 +118,4 @@ func ExplainWithdrawn(titles []admin.WithdrawnTitle) error {
 		Message: "the cluster reports that each of these titles was withdrawn. If the service is to own these names, " +
 			"give it anew with sealmq org title, and otherwise remove it from the register:\n" +
 			strings.Join(lines, "\n")}
-}
-
-// GiveStatementsSoon is like [GiveStatements]. While nothing is refused for lack of them, it does not wait long for a
-// new cluster whose nodes are not all up yet.
-func GiveStatementsSoon(ctx context.Context, c *client.Client, signer *ca.Organisation, statements [][]byte) error {
-	if signer.Enforced.IsZero() {
-		var stop context.CancelFunc
-		ctx, stop = context.WithTimeout(ctx, 3*time.Second)
-		defer stop()
-	}
-	return GiveStatements(ctx, c, signer, statements)
 }

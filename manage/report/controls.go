@@ -69,7 +69,7 @@ var rules = []rule{
 	{Control: Control{
 		Topic: "Signed names of senders and recipients", HIPAA: "164.312(d)", GDPR: "32(1)(b)", SOC2: "CC6.1",
 		Evidence: "findings", Yours: "Protect the organisation's key, and sign only keys that you have confirmed.",
-	}, needs: "nodes permissions", findings: "names_not_enforced names_unsigned org_key_replaced"},
+	}, needs: "nodes permissions", findings: "names_unsigned org_key_replaced"},
 	{Control: Control{
 		Topic: "Hardened servers and boundaries", HIPAA: "164.308(a)(1)(ii)(B)", GDPR: "32(1)(b)",
 		SOC2: "CC6.6, CC7.1", Evidence: "findings",

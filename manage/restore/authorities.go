@@ -79,7 +79,7 @@ func (j *Job) checkAuthorities(ctx context.Context, b *backup.Opened) (err error
 const authoritiesHint = "if the cluster is running, create a new kit. Otherwise, use a kit or a copy of ca/ " +
 	"(--ca DIR) from after the CA rotation\n" +
 	"if you have neither, restore with --new-ca: every service then needs a new certificate. To keep the " +
-	"organisation and its enforcement, first read docs/operating/organisation.md"
+	"organisation, first read docs/operating/organisation.md"
 
 const midwayHint = "\nthese CAs were saved during a rotation and may include the new keys. To update them, see " +
 	"\"The recovery kit\" in docs/operating/backups.md"

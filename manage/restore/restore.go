@@ -133,10 +133,6 @@ func (j *Job) writeTree(ctx context.Context, o rebuild.RestoreOptions, onePass b
 		}
 		return nil, provision.FlagError(err, "out")
 	}
-	if j.NewCA && !o.EnforceNames {
-		j.Say("note: without --enforce-names, services trust the key that a node shows them first. " +
-			"To change that when all of them have new certificates: sealmq org enforce --yes")
-	}
 	r := j.summarise(o.From, restored)
 	r.Cluster, r.Dropped, r.Unconfirmed = cluster, removed, waiting
 	j.adviseOnInstalling(cluster)

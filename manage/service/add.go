@@ -18,7 +18,6 @@ import (
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/ops"
 	"github.com/sealmq/sealmq/manage/renewal"
-	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -54,9 +53,7 @@ type Spec struct {
 	Reissue bool
 	// From is the service's credentials file for another cluster. The new file gets its identity keys and pins.
 	From string
-	// Confirmed lets such a service stop enforcing names.
-	Confirmed bool
-	Out       Output
+	Out  Output
 }
 
 // Check validates a spec without the cluster.
@@ -170,7 +167,7 @@ func (o Operator) Add(ctx context.Context, spec Spec) (err error) {
 	if err := a.issueAndGrant(ctx, keys, certificate); err != nil {
 		return fail.Advise(err, "the service is not complete yet. Keep the files, and run the same command again")
 	}
-	if a.From != "" && a.enforcesNames() {
+	if a.From != "" {
 		a.adviseOnFormerKeys()
 	}
 	return nil
@@ -205,12 +202,7 @@ func (a *addition) inheritIdentity() error {
 			return err // Without Reissue, the name may be that of another service.
 		}
 	}
-	return a.file.refuseDowngrade(a.enforcesNames(), a.Confirmed)
-}
-
-// enforcesNames reports whether the cluster has an organisation that makes clients refuse unsigned names.
-func (a *addition) enforcesNames() bool {
-	return a.organisation != nil && !a.organisation.Enforced.IsZero()
+	return nil
 }
 
 // findKeys returns the keys of the request or of the existing file, and none if they have yet to be created.
@@ -331,10 +323,6 @@ func (a *addition) issueAndGrant(ctx context.Context, keys publicKeys, certifica
 		return err
 	}
 	a.file.setCertificate(certificate)
-	if !a.enforcesNames() && !tree.IsDevelopment(a.CA) {
-		a.Say("names are not enforced, so the service depends on the pins that it saves beside its file. Before you " +
-			"run it from a Secret or a variable, see: sealmq org enforce")
-	}
 	return a.file.Save()
 }
 

@@ -14,7 +14,6 @@ import (
 	"github.com/sealmq/sealmq/internal/credentials"
 	"github.com/sealmq/sealmq/internal/lineage"
 	"github.com/sealmq/sealmq/internal/org"
-	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/rekey"
@@ -69,8 +68,6 @@ func (f *File) copyIdentity(o *origin) error {
 	f.Parts = maps.Clone(o.parts)
 	delete(f.Parts, credentials.Context)
 	delete(f.Parts, credentials.CA)
-	// The certificate in the file cannot show that names are not enforced: clients keep their renewals in memory.
-	f.Parts[credentials.NamesEnforced] = []byte{}
 	if credentials.HasState(o.path) {
 		merged, err := editCopy(o.path, f.Parts, credentials.PinParts, o.mergeState)
 		if err != nil {
@@ -89,21 +86,6 @@ func (o *origin) mergeState(dir string) error {
 		return err
 	}
 	return file.MergeHost(host)
-}
-
-// enforcesNames reports whether a certificate makes its holder refuse unsigned names.
-func enforcesNames(c *pki.Certificate) bool {
-	m, _ := org.MembershipOf(c.X509())
-	return m != nil && !m.Enforced.IsZero()
-}
-
-// refuseDowngrade keeps a service from moving to a cluster that does not enforce names, unless that is confirmed.
-func (f *File) refuseDowngrade(enforced, confirmed bool) error {
-	if f.Parts[credentials.NamesEnforced] == nil || enforced || confirmed {
-		return nil
-	}
-	return fail.WithHint(fail.Usage("the service may have enforced signed names so far, and would not in this cluster"),
-		"run sealmq org enforce and repeat sealmq service add, or confirm with --yes")
 }
 
 // adviseOnFormerKeys says how receivers open the mail that a moved service has sent with its former keys. The new

@@ -65,9 +65,6 @@ func (u Update) acceptCertificate(next *pki.Certificate) error {
 			return fail.Usage("the new certificate was refused: %v. If that is intended, add --yes", err)
 		}
 	}
-	if err := u.refuseDowngrade(enforcesNames(next), u.Confirmed); err != nil {
-		return err
-	}
 	u.setCertificate(next)
 	return nil
 }

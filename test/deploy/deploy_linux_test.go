@@ -287,7 +287,7 @@ func (o operator) testAdoption() {
 	defer o.try("kubectl delete statefulset sealmq")
 	o.run(`kubectl create namespace old; kubectl label namespace old pod-security.kubernetes.io/enforce=restricted
 		kubectl config set-context --current --namespace old; pods="sealmq-0 sealmq-1 sealmq-2"
-		` + cmp.Or(*released, "sealmq") + ` init --out cluster --enforce-names \
+		` + cmp.Or(*released, "sealmq") + ` init --out cluster \
 			$(for p in $pods; do echo --member $p=$p.sealmq.old.svc:7420; done)
 		kubectl create secret generic sealmq-root-keys \
 			$(for p in $pods; do echo --from-file=$p=cluster/nodes/$p/root.key; done)

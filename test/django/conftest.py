@@ -149,7 +149,6 @@ def project(tmp_path, template):
 @pytest.fixture
 def cluster():
     with Cluster() as started:
-        started.run("org", "enforce", "--yes")
         yield started
 
 

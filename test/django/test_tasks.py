@@ -179,7 +179,7 @@ def test_a_restore_repeats_no_task_and_loses_none(project):
         assert node.read().startswith("ready")
         return node
 
-    project.run("sealmq init --out first --nodes 1 --enforce-names --port 0")
+    project.run("sealmq init --out first --nodes 1 --port 0")
     node = start_node("first")
     operate("first", "service add shop --owns 'shop.>' --out shop.creds")
     project.environment["SEALMQ_CONTEXT"] = "shop.creds"

@@ -49,9 +49,7 @@ def project(tmp_path, database_url):
 @pytest.fixture
 def cluster(project):
     """The process of the nodes."""
-    nodes = follow_set_up(project)
-    project.run(f"sealmq --context {project.service}-dev/context.toml --as admin org enforce --yes")
-    return nodes
+    return follow_set_up(project)
 
 
 @pytest.fixture

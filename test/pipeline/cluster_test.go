@@ -35,7 +35,7 @@ func startCluster(t *testing.T) *cluster {
 			t.Logf("the end of the nodes' logs:\n%s", c.nodes.ReadLogs())
 		}
 	})
-	arguments := []string{"init", "--out", c.nodes.Tree, "--enforce-names"}
+	arguments := []string{"init", "--out", c.nodes.Tree}
 	for _, name := range nodeNames {
 		member, err := local.FreeMember(name)
 		check(t, err)

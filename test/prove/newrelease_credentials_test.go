@@ -94,7 +94,7 @@ func TestNewReleaseWithCredentials(t *testing.T) {
 func startFromBundle(t *testing.T, flags ...string) *cluster {
 	binary := buildWithClock(t, sourceOf(t, *recorded))
 	dir := filepath.Join(t.TempDir(), "cluster")
-	initialize(t, binary, dir, 1, append(flags, "--enforce-names", "--port", fixedPort)...)
+	initialize(t, binary, dir, 1, append(flags, "--port", fixedPort)...)
 	c := openCluster(t, binary, dir)
 	c.awaitFreePorts()
 	must(t, os.RemoveAll(c.Nodes[0].Dir))

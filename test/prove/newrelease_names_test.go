@@ -54,7 +54,7 @@ func TestNewReleaseWithNames(t *testing.T) {
 		t.Skip("not asked for with -release")
 	}
 	setClock(t, time.Now())
-	c := startSmallCluster(t, "--enforce-names", "--groups", "2")
+	c := startSmallCluster(t, "--groups", "2")
 	fingerprint := field(c.command("id new billing")[0], "fingerprint")
 	c.commands("id new shop", "id new lab", "id new patients.ann",
 		"grant add billing manage billing.>", "grant add lab manage lab.>", "grant add shop manage shop.>",

@@ -19,7 +19,7 @@ func TestNewReleaseWithNodes(t *testing.T) {
 		t.Skip("not asked for with -release")
 	}
 	setClock(t, time.Now())
-	c := startSmallCluster(t, "--enforce-names")
+	c := startSmallCluster(t)
 	c.commands("id new shop", "grant add shop manage orders", "--as shop mailbox create orders",
 		"--as shop send orders before", "issuer new web --people --out $TREE/web --url http://localhost")
 	c.enrolPerson("ann")

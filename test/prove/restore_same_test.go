@@ -52,7 +52,6 @@ org title patients.* {self} --lifetime 200d
 --as ann mailbox label ann.box team=hr
 --as ann mailbox set ann.paused pause=send
 --as jane send ann.plain from-jane
-org enforce --yes
 --as sam send ann.box kept --receipt-to sam.proofs
 --as ann recv ann.box
 --as sam send ann.box first --order-key k --dedup-key once

@@ -89,7 +89,7 @@ func (n *newcomer) start(script string) (await func(text string)) {
 
 // startCluster runs three nodes with the settings of production.
 func (n *newcomer) startCluster() {
-	n.run(fmt.Sprint("sealmq init --out cluster --nodes 3 --enforce-names --port ", findFreePorts(n.t, 30)))
+	n.run(fmt.Sprint("sealmq init --out cluster --nodes 3 --port ", findFreePorts(n.t, 30)))
 	for _, node := range []string{"n1", "n2", "n3"} {
 		n.start("sealmq server --config cluster/nodes/" + node + "/config.toml")
 	}

@@ -23,7 +23,6 @@ def clean_environment(monkeypatch):
 @pytest.fixture(scope="session")
 def cluster():
     with Cluster() as started:
-        started.run("org", "enforce", "--yes")
         yield started
 
 

@@ -106,7 +106,7 @@ def test_the_tutorial_after_an_install_from_git(terminal):
 
 def test_the_tutorial_on_a_production_cluster(terminal):
     port = find_free_ports()
-    terminal.run(f"sealmq init --out cluster --enforce-names --nodes 3 --port {port}")
+    terminal.run(f"sealmq init --out cluster --nodes 3 --port {port}")
     terminal.environment["SEALMQ_CONTEXT"] = "cluster/context.toml"
     for node in ("n1", "n2", "n3"):
         terminal.start(f"sealmq server --config cluster/nodes/{node}/config.toml")

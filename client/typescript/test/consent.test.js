@@ -83,7 +83,6 @@ test('an ack waits for the pin of its sender', { skip: process.platform !== 'lin
 
 test('the organisation moves neither an older pin nor an added one, in both languages', async () => {
   await cluster.go('org title ann ann')
-  await cluster.go('org enforce --force --yes')
   await bob.send('ann', 'from the old key')
   const key = await keyOf('bob')
   renameSync(cluster.path('far'), file('far'))

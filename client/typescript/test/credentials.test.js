@@ -30,7 +30,6 @@ await cluster.go('service add shop --out shop')
 const unenforced = await connect(cluster.path('early'))
 await unenforced.ensureMailbox('early')
 await unenforced.close()
-await cluster.go('org enforce --yes')
 await cluster.go('service add billing --out billing')
 
 async function start(t, options) {

@@ -11,7 +11,6 @@ import { encodeStatement, setKey } from './statements.js'
 const cluster = await Cluster.start()
 after(() => cluster.end())
 for (const name of ['ann', 'bob', 'sam', 'old']) await cluster.identity(name)
-await cluster.go('org enforce --yes')
 const [ann, bob] = [await cluster.client('ann'), await cluster.client('bob')]
 
 test('a running sender follows a newer title, also for an owner that Go has pinned', async () => {

@@ -250,7 +250,6 @@ test('a client fetches the certificate that enforces names when it starts, and r
   const hosts = ['ann', 'bob'].map((name) => cluster.host(name, `${name}-strict`))
   cpSync(file('bob/pins.toml'), file('bob-strict/pins.toml'))
   await ann.send('news.cat', 'a session from before')
-  await cluster.go('org enforce --force --yes')
   strict = { ann: await cluster.client(hosts[0]), bob: await cluster.client(hosts[1]) }
   assert.equal(readFileSync(file('ann-strict/client.crt'), 'utf8'), readFileSync(file('ann/client.crt'), 'utf8'))
   await assert.rejects(strict.ann.send('news.stray', 'x'), { code: 'key_changed', detail: /is not signed/ })
@@ -307,7 +306,7 @@ test('the pin follows a new key that the organisation signs, and the old key bec
 test('a renewal may not loosen the rules, or name a key that the present one has not signed', async () => {
   const go = (words, dir = 'e') => cluster.go(`--context ${dir}/context.toml ${words}`)
   const copy = (from, to) => cpSync(cluster.path(from), cluster.path(to), { recursive: true })
-  await cluster.go('init --out e --nodes 1 --port 0 --enforce-names')
+  await cluster.go('init --out e --nodes 1 --port 0')
   // The CA in loose knows nothing of the enforcement, whose time is in the first six bytes of org.pem.
   copy('e', 'loose')
   const loosen = (text) => Buffer.concat([Buffer.of(0), Buffer.from(text, 'base64').subarray(6)]).toString('base64')

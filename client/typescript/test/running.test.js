@@ -8,7 +8,6 @@ import { Cluster, counts } from './cluster.js'
 
 const cluster = await Cluster.start()
 after(() => cluster.end())
-await cluster.go('org enforce --yes')
 await cluster.identity('ann')
 await cluster.go('--as ann mailbox create ann.in')
 const sam = await cluster.client('sam')

@@ -10,7 +10,6 @@ import { Cluster, take } from './cluster.js'
 
 const cluster = await Cluster.start()
 after(() => cluster.end())
-await cluster.go('org enforce --force --yes')
 const ann = await cluster.client('ann')
 const keyOf = async (name) => (await cluster.go(`--as ${name} id show --key`)).trim()
 

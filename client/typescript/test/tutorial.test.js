@@ -59,7 +59,7 @@ test('the tutorial runs with the services of the deployment guide', async (t) =>
   const cluster = new Cluster()
   t.after(() => cluster.end())
   const flag = postQuantumTLS ? '' : ' --classical-clients'
-  await cluster.go(`init --out c --enforce-names --nodes 3 --groups 4 --port 0${flag}`)
+  await cluster.go(`init --out c --nodes 3 --groups 4 --port 0${flag}`)
   await cluster.startNodes()
   await followPage(t, cluster.context, block(deployment, 'service add'), 'SIGTERM')
 })

@@ -5,8 +5,6 @@ type command struct {
 	line   string
 	before []string // prepares the site
 	after  []string // what the manual has an operator do next, also without an outage
-
-	isLenient bool // it begins with a cluster that does not enforce names
 }
 
 // firstDay creates the cluster. Its history has a former key of shop, on which a waiting message depends. That
@@ -30,7 +28,6 @@ var firstDay = []string{
 
 const (
 	updateFiles = "for f in billing shop spare; do sealmq service update $f.creds --yes; done"
-	enforce     = "sealmq org enforce --yes"
 	newCAs      = "sealmq authority new --external-keys prod-2"
 	switchCAs   = "sealmq authority switch --yes"
 	replaceOrg  = "sealmq org init --replace --yes --external-keys prod-2"
@@ -91,10 +88,9 @@ var commands = map[string]command{
 		line:   replaceOrg + " --lost",
 		after:  []string{updateFiles},
 	},
-	"org enforce": {line: enforce, after: []string{updateFiles}, isLenient: true},
-	"org sign":    {line: "sealmq org sign shop $(sealmq --context shop.creds id show --key)"},
-	"org title":   {line: "sealmq org title shop invoices"},
-	"org adopt":   {line: "sealmq org adopt --yes"},
+	"org sign":  {line: "sealmq org sign shop $(sealmq --context shop.creds id show --key)"},
+	"org title": {line: "sealmq org title shop invoices"},
+	"org adopt": {line: "sealmq org adopt --yes"},
 	"org renew": {
 		before: []string{"for t in a b; do sealmq org title shop offline.$t --offline; done", ageTitles},
 		line:   "sealmq org renew",

@@ -42,27 +42,20 @@ func TestOutages(t *testing.T) {
 		`sed -i 's/^timeout = "500ms"/timeout = "100ms"/' cluster/nodes/n1/config.toml`) // Each start waits for it.
 	s.startNode()
 	s.mustRun(firstDay...)
-	lenient := s.takeSnapshot()
-	s.startNode()
-	s.mustRun(enforce, updateFiles, "sealmq backup create",
-		"sealmq backup kit --out prod.kit --passphrase-file kit.pass")
-	enforced := s.takeSnapshot()
+	s.mustRun("sealmq backup create", "sealmq backup kit --out prod.kit --passphrase-file kit.pass")
+	prepared := s.takeSnapshot()
 	var total tally
 	for _, name := range slices.Sorted(maps.Keys(commands)) {
 		if !*all && !slices.Contains(share, name) {
 			continue
 		}
 		s.runSubtest(name, func() {
-			if commands[name].isLenient {
-				s.returnTo(lenient)
-			} else {
-				s.returnTo(enforced)
-			}
+			s.returnTo(prepared)
 			newTrial(s, commands[name], &total).failEachCall()
 		})
 	}
 	s.runSubtest("crash", func() {
-		s.returnTo(enforced)
+		s.returnTo(prepared)
 		r := newTrial(s, commands["org init replace"], &total)
 		r.leaveHalfReplaced()
 		r.checkHalfway([]string{"test ! -e cluster/ca/org-next.key || sealmq org init --replace --yes"})

@@ -129,7 +129,7 @@ func (o *RestoreOptions) checkPreconditions(ctx context.Context) error {
 func (o *RestoreOptions) makeFiles(c *local.Cluster) error {
 	first := c.Nodes[0].Options
 	if broker.Restoring(first.DataDir) {
-		return o.ApplyEnforcement(o.Dir)
+		return nil
 	}
 	for _, dir := range []string{tree.CADir(o.Dir), tree.NodeDir(o.Dir, ""), tree.IdentityDir(o.Dir, "")} {
 		if err := files.RemoveAll(dir); err != nil {
@@ -138,9 +138,6 @@ func (o *RestoreOptions) makeFiles(c *local.Cluster) error {
 	}
 	all, err := o.installAuthorities(first.Cluster)
 	if err != nil {
-		return err
-	}
-	if err := o.ApplyEnforcement(o.Dir); err != nil {
 		return err
 	}
 	for i, n := range c.Nodes {

@@ -19,7 +19,6 @@ func TestExpiringNameIsReported(t *testing.T) { Simulate(t, testExpiringNameIsRe
 func testExpiringNameIsReported(t *testing.T) {
 	p, ctx := NewPatient(t, 1, func(*broker.Options) {}), t.Context()
 	signer := Try(ca.OpenOrganisation(tree.CADir(p.Dir))).In(t)
-	Check(t, signer.Enforce())
 	shop := p.Connect("shop", pki.Service)
 	Check(t, harness.Grant(ctx, p.Admin, p.Dir, "shop", "manage", "shop"))
 	Try(shop.CreateMailbox(ctx, "shop")).In(t)

@@ -14,7 +14,6 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/internal/sys/files"
-	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/service"
 	"github.com/sealmq/sealmq/manage/tree"
 	. "github.com/sealmq/sealmq/test/fixture"
@@ -34,7 +33,6 @@ func TestSwitchFailsNoSend(t *testing.T) {
 	}
 	o := service.Operator{Client: s.Admin, CA: tree.CADir(s.Dir), Say: t.Logf}
 	o.Context = Try(client.LoadContext(path("admin.toml"))).In(t)
-	Check(t, Try(ca.OpenOrganisation(o.CA)).In(t).Enforce())
 	for _, name := range []string{ownFile, partnerFile} {
 		spec := service.Spec{Name: name, Owns: []string{name + ".>"}, Sends: []string{"billing.>"}}
 		spec.Out.Path = path(name)

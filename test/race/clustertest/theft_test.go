@@ -29,7 +29,6 @@ func newTheftSite(t *testing.T) *theftSite {
 	s, ctx := &theftSite{Site: NewSite(t, 1, 2)}, t.Context()
 	o := service.Operator{Client: s.Admin, CA: tree.CADir(s.Dir), Say: t.Logf}
 	o.Context = Try(client.LoadContext(s.path("admin.toml"))).In(t)
-	Check(t, Try(ca.OpenOrganisation(o.CA)).In(t).Enforce())
 	add := func(name, partner string) *client.Client {
 		out := service.Output{Path: s.path(name)}
 		Check(t, o.Add(ctx, service.Spec{Name: name, Owns: []string{name}, Sends: []string{partner}, Out: out}))

@@ -110,7 +110,7 @@ func New(t testing.TB, c Config) *World {
 		Seed: c.Seed, MinLatency: minLatency, MaxLatency: maxLatency, OnWrite: w.observeWrite,
 	})
 	tree, err := local.Provision(local.Options{
-		Dir: w.Dir, Nodes: c.Nodes, Groups: c.Groups, Unformatted: true, EnforceNames: !c.Unenforced,
+		Dir: w.Dir, Nodes: c.Nodes, Groups: c.Groups, Unformatted: true,
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -138,7 +138,7 @@ func signTitle(ctx context.Context, a *cli.App, c *client.Client, subject, resou
 	if signer.CanSign() {
 		var statements [][]byte
 		if statements, err = signer.SignGrant(subject, wire.ActionManage, resource); err == nil {
-			err = renewal.GiveStatementsSoon(ctx, c, signer, statements)
+			err = renewal.GiveStatements(ctx, c, signer, statements)
 			if err == nil {
 				return
 			}

@@ -26,8 +26,8 @@ may own (a title). It is stored beside the certificate authorities (CAs), never 
 "sealmq id new" and "sealmq grant add NAME manage PATTERN" sign with it automatically, and
 "sealmq renew" renews what it has signed.
 
-After "sealmq org enforce", clients refuse every sender and owner that is not signed. A
-node then cannot put its own key in the place of a service's, even on first contact.`
+Clients refuse every sender and owner that is not signed, so a node cannot put its own key
+in the place of a service's.`
 
 const orgInitHelp = `Creates the organisation's key for a cluster that has none. It signs the services whose
 identities are on this machine, and renews the certificates of all services so that they
@@ -43,19 +43,11 @@ then refuse the renewals, and you must copy each certificate to its host.
 
 With --external-keys, the new key is in an HSM or KMS. See docs/operating/hsm.md.`
 
-const orgEnforceHelp = `Renews the certificates of all services so that they refuse senders and mailbox owners
-that the organisation has not signed. The command first checks that every service is signed
-and every mailbox has a title, and counts the stored messages.
-
-A service fetches its renewal when it starts, and otherwise within a day. If a service
-cannot save its certificate, copy the new one into its secret: until then, a node can
-withhold the renewal from it. A renewal cannot turn enforcement off again.`
-
 // NewOrgCommand returns the command "sealmq org".
 func NewOrgCommand(a *cli.App) *cobra.Command {
 	o := &orgCommand{App: a}
 	c := cli.Group("org", "Sign names and ownership with the organisation's key", orgHelp, o.init(), o.show(), o.list(),
-		o.status(), o.sign(), o.title(), o.withdraw(), o.renew(), o.uploadCopy(), o.adopt(), o.enforce())
+		o.status(), o.sign(), o.title(), o.withdraw(), o.renew(), o.uploadCopy(), o.adopt())
 	c.PersistentFlags().StringVar(&o.operator.Dir, "ca", "",
 		"`DIR` with the organisation's key (default: the CAs next to the context file)")
 	return c
@@ -320,18 +312,5 @@ organisation's key is not beside the CAs.`,
 			return err
 		}
 		return o.Out.Document(api.DoneOf("renewed", fmt.Sprintf("%d of %d statements", renewed, valid)))
-	})
-}
-
-func (o *orgCommand) enforce() *cobra.Command {
-	c := &cobra.Command{
-		Use: "enforce", Short: "Make clients refuse unsigned names", Long: orgEnforceHelp, Args: cobra.NoArgs,
-	}
-	force := c.Flags().Bool("force", false, "enforce even if some services or mailboxes are not signed")
-	return o.with(c, func(ctx context.Context, found *ca.Organisation, _ []string) error {
-		if err := o.operator.Enforce(ctx, found, *force, o.Yes); err != nil {
-			return err
-		}
-		return o.Out.Document(o.describe(found))
 	})
 }

@@ -140,7 +140,6 @@ func (s *serviceCommand) add() *cobra.Command {
 	addAddressFlag(c, &spec.Address)
 	c.PreRunE = func(cmd *cobra.Command, args []string) error {
 		spec.Name, spec.Lifetime = args[0], time.Duration(life)
-		spec.Confirmed = s.Yes
 		if cmd.Flags().Changed("request") {
 			text, err := parse.SmallFile(request)
 			if err != nil {

@@ -112,14 +112,9 @@ func newRestore(a *cli.App) *cobra.Command {
 	c.Flags().BoolVar(&dry, "dry-run", false, "only list what would be restored")
 	c.Flags().BoolVar(&r.job.NewCA, "new-ca", false,
 		"create new CAs if the old ones are lost; services need new certificates")
-	c.Flags().BoolVar(&tree.EnforceNames, "enforce-names", false,
-		"with --new-ca, make clients refuse names that the new organisation has not signed")
 	c.Flags().BoolVar(&onePass, "one-pass", false,
 		"verify objects during the restore instead of first, to read them only once")
 	c.PreRunE = func(*cobra.Command, []string) error {
-		if tree.EnforceNames && !r.job.NewCA {
-			return fail.Usage("--enforce-names requires --new-ca. With the old CAs, names stay enforced if they were")
-		}
 		if tree.Keys.External != "" && !r.job.NewCA {
 			return fail.Usage("--external-keys requires --new-ca. The old CAs keep their keys where they are")
 		}

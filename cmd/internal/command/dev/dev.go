@@ -418,10 +418,6 @@ func NewInitCommand(a *cli.App) *cobra.Command {
 				a.Out.Say("note: a cluster of %d nodes tolerates no more node failures (%d) than a cluster of %d. "+
 					"Use three or five", n, n/2-1, n-1)
 			}
-			if !o.EnforceNames {
-				a.Out.Say("note: without --enforce-names, services trust the key that a node shows them first. " +
-					"To change that when the cluster is running: sealmq org enforce --yes")
-			}
 			d := clidoc.InitOf(cluster, tree.ContextFile(cluster.Dir))
 			for i := range o.Members {
 				d.Nodes[i].Bundle = bundle.Path(cluster.Dir, d.Nodes[i].Node)
@@ -434,8 +430,6 @@ func NewInitCommand(a *cli.App) *cobra.Command {
 		"number of mail groups, 1 to %d; only a restore can raise it (default %d with --nodes, %d with --member)",
 		broker.MaxGroups, local.GroupsHere, local.GroupsAcross))
 	hosts.Add(c)
-	c.Flags().BoolVar(&o.EnforceNames, "enforce-names", false,
-		"make clients refuse names that the organisation has not signed; see sealmq org")
 	cli.AddKeyFlags(c, &o.Keys)
 	c.Flags().BoolVar(&o.ClassicalClients, "classical-clients", false,
 		"admit clients without ML-KEM in TLS, such as Node.js 20; message bodies are still sealed with ML-KEM")
