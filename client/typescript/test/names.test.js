@@ -183,7 +183,7 @@ test('another organisation is the only authority for its scope', async () => {
   for (const wrong of [[{ names: 'lab.*', key }], [{ names: 'lab', key: 'ab' }], [...organisations, ...organisations]])
     await assert.rejects(cluster.client('cat', { organisations: wrong }), { code: 'config', message: /the scope/ })
   writeFileSync(file(`${as}/orgs.toml`), 'version = 1\n[names.lab]\nkey = "12"\n')
-  await assert.rejects(cluster.client(as), /config.*orgs\.toml:3: key must be 64/)
+  await assert.rejects(cluster.client(as), /config.*orgs\.toml: \[names\."lab"\]: key must be 64/)
 })
 
 test('with keysLast, senders use keys that are older than 30 days, and the owner extends each record', async (t) => {
