@@ -39,10 +39,7 @@ const (
 	// backupTimeout limits a request, so that the client learns why a destination fails before its own timeout.
 	backupTimeout = 20 * time.Second
 
-	minBackupIntervalMillis = 1000
-	maxBackupIntervalMillis = 30 * 24 * 3600 * 1000
-	maxBackupNotes          = 32 // in a reply
-	minBackupRateBytes      = 10_000
+	maxBackupNotes = 32 // in a reply
 )
 
 // handleBackupStatus returns the status of the cluster's backups. If the client asks for it, the node first catches up
@@ -90,11 +87,7 @@ func handleBackupSchedule(r *request, m *wire.BackupSchedule) (wire.Message, err
 	return runBackupChange(r, func(ctx context.Context, b Backups) ([]string, error) {
 		act := r.newAuditEvent(audit.BackupSchedule, "", "every=%v rate=%d", millis(uint64(m.EveryMillis)), m.RateBytes)
 		return nil, r.runAudited(act, func() error {
-			if m.EveryMillis != 0 &&
-				(m.EveryMillis < minBackupIntervalMillis || m.EveryMillis > maxBackupIntervalMillis) {
-				return refusal(wire.CodeBadRequest, "the backup interval must be between one second and 30 days")
-			}
-			if err := checkRate(m.RateBytes); err != nil {
+			if err := checkSchedule(m.EveryMillis, m.RateBytes); err != nil {
 				return err
 			}
 			return b.Schedule(ctx, m.EveryMillis, m.RateBytes)
@@ -108,7 +101,7 @@ func handleBackupCreate(r *request, m *wire.BackupCreate) (wire.Message, error) 
 		return recordDamage(r, storage.BackupDamage(found))
 	}
 	return runBackupChange(r, func(ctx context.Context, b Backups) ([]string, error) {
-		if err := checkRate(m.RateBytes); err != nil {
+		if err := checkSchedule(0, m.RateBytes); err != nil {
 			return nil, err
 		}
 		act := r.newRoutineEvent(audit.BackupCreate, "full=%t", m.Full)
@@ -232,10 +225,10 @@ func fingerprints(recipients []string) (all []string) {
 	return all
 }
 
-// checkRate rejects a backup rate in bytes per second that is too low. It accepts 0.
-func checkRate(bytes int64) error {
-	if bytes != 0 && bytes < minBackupRateBytes {
-		return refusal(wire.CodeBadRequest, "the rate must be at least 10 kB per second")
+// checkSchedule refuses an interval or a rate that backups cannot have.
+func checkSchedule(everyMillis, rateBytes int64) error {
+	if err := backup.CheckSchedule(everyMillis, rateBytes); err != nil {
+		return refusal(wire.CodeBadRequest, "%v", err)
 	}
 	return nil
 }

@@ -288,8 +288,20 @@ func (c *Client) CreateBackup(ctx context.Context, o BackupOptions) (*Backups, e
 	return c.awaitBackup(ctx, &wire.BackupCreate{Full: o.Full, RateBytes: o.Rate}, o)
 }
 
-// awaitBackup starts a backup, reports its progress, and waits until it has finished or failed.
-func (c *Client) awaitBackup(ctx context.Context, m *wire.BackupCreate, o BackupOptions) (*Backups, error) {
+// StartBackup is like [Client.CreateBackup], but does not wait.
+func (c *Client) StartBackup(ctx context.Context, o BackupOptions) (*Backups, error) {
+	return c.sendBackupRequest(ctx, &wire.BackupCreate{Full: o.Full, RateBytes: o.Rate})
+}
+
+// AwaitBackup waits for the backup that was last requested, like [Client.CreateBackup]. progress may be nil.
+func (c *Client) AwaitBackup(ctx context.Context, progress func(BackupRun)) (*Backups, error) {
+	var m wire.BackupStatus
+	m.SetCurrent()
+	return c.awaitBackup(ctx, &m, BackupOptions{Progress: progress})
+}
+
+// awaitBackup sends a request, and waits until the backup that was last requested has finished or failed.
+func (c *Client) awaitBackup(ctx context.Context, m wire.Message, o BackupOptions) (*Backups, error) {
 	b, err := c.sendBackupRequest(ctx, m)
 	if err != nil {
 		return nil, err

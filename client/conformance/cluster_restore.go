@@ -20,7 +20,7 @@ func (c *cluster) backUp(ctx context.Context) error {
 		return err
 	}
 	return c.doAll(ctx, "backup key new a.key", "backup key new b.key",
-		"backup init --recipient a.key.pub --recipient b.key.pub --to "+c.backupDir(), "backup create")
+		"backup init --every off --recipient a.key.pub --recipient b.key.pub --to "+c.backupDir(), "backup create")
 }
 
 // restore kills the node, and replaces it with one that is restored from the backup and has the same port.

@@ -31,8 +31,8 @@ func TestRoutineJobs(t *testing.T) {
 	const admin = "sealmq --context cluster/context.toml --timeout 5m "
 	destination := filepath.Join(root, "back ups")
 	shell("ln -s c cluster; sealmq backup key new a.key; sealmq backup key new b.key")
-	signer := h.Find(shell(admin+"backup init --to 'back ups' --recipient a.key.pub --recipient b.key.pub -o json"),
-		`"signer":"(\w+)"`)
+	signer := h.Find(shell(admin+"backup init --every off --to 'back ups' --recipient a.key.pub "+
+		"--recipient b.key.pub -o json"), `"signer":"(\w+)"`)
 	shell("for i in 1 2 3; do " + admin + "backup create; done")
 	shell(h.Find(h.Read(clitest.Path("docs/reference/hosts.md")), "(?s)### Run a job elsewhere\n.*?```bash\n(.*?)```"))
 

@@ -147,7 +147,11 @@ func (d *diagnosis) checkBackupState() {
 		d.add(backupFailing, "", "a backup is overdue, and node %s is retrying: %s", b.Run.Node, b.Retrying).
 			advise("fix the destination; the backup then continues by itself")
 	case b.Newest.Time.IsZero():
-		d.add(missed(noBackups), "", "no backup has been created yet").advise("sealmq backup create")
+		k := missed(noBackups)
+		if b.Run.Node == "" && b.Next.IsZero() { // Whoever has set a destination wants backups.
+			k.Severity, k.rank = Warning, backupFailing.rank
+		}
+		d.add(k, "", "no backup has been created yet").advise("sealmq backup create")
 	case isOverdue(b, d.Now):
 		d.add(backupFailing, "", "the newest backup is from %s", formatTime(b.Newest.Time.UnixMilli())).
 			advise("check sealmq backup status; if backups take longer than their interval, raise --rate or --every; " +

@@ -16,9 +16,6 @@ import (
 	"github.com/sealmq/sealmq/manage/restore"
 )
 
-// defaultEvery is the interval of backups if the restored cluster has none from its predecessor.
-const defaultEvery = 5 * time.Minute
-
 // chooseDestination returns where the backups are to go, or "" if nothing says so.
 func (f *finisher) chooseDestination(b *admin.Backups) string {
 	to := cmp.Or(f.Destination, b.Destination)
@@ -45,7 +42,7 @@ func (f *finisher) inspectBackups(ctx context.Context) (api.FinishStep, error) {
 	}
 	to, every := f.chooseDestination(b), b.Schedule.Every
 	if needsSchedule(b) {
-		every = defaultEvery
+		every = stored.DefaultEvery
 	}
 	schedule := doctor.ScheduleText(int64(every/time.Second), b.Schedule.Rate)
 	if b.Signer == "" { // The cluster reports its predecessor's schedule only once it has a destination.
@@ -64,28 +61,29 @@ func (f *finisher) inspectBackups(ctx context.Context) (api.FinishStep, error) {
 	return describe(api.StepDone, "backup %d is at %s, %s\nsigner: %s", b.Newest.Number, to, schedule, b.Signer), nil
 }
 
-// setUpBackups does what is missing of "backup init", "backup schedule" and "backup create".
+// setUpBackups does what is missing of "backup init".
 func (f *finisher) setUpBackups(ctx context.Context) error {
 	b, err := ask(ctx, f, func(c *admin.Client, ctx context.Context) (*admin.Backups, error) {
 		b, err := c.CurrentBackups(ctx)
-		if err == nil && f.needsInit(b) {
-			b, err = restore.InitBackups(ctx, c, f.chooseDestination(b), nil)
-		}
 		if err != nil {
 			return nil, err
 		}
-		for _, note := range b.Notes {
-			f.Say("%s", note)
+		var change restore.ScheduleChange
+		if b.Signer != "" && b.Schedule.Every == 0 {
+			change.Every = new(stored.DefaultEvery)
 		}
-		if needsSchedule(b) {
-			return c.ScheduleBackups(ctx, admin.BackupSchedule{Every: defaultEvery, Rate: b.Schedule.Rate})
-		}
-		return b, nil
+		return restore.InitBackups(ctx, c, f.chooseDestination(b), nil, change)
 	})
-	if err != nil || !b.Newest.Time.IsZero() {
+	if err != nil {
 		return err
 	}
-	return f.host.CreateBackup(ctx)
+	for _, note := range b.Notes {
+		f.Say("%s", note)
+	}
+	if !restore.NeedsFirstBackup(b) {
+		return nil
+	}
+	return f.host.AwaitBackup(ctx)
 }
 
 // newKitStep returns the step that does "backup drill" and "backup kit".

@@ -55,7 +55,7 @@ type Host interface {
 	// FitHint adapts the hint of an error to the operator's context.
 	FitHint(hint string) string
 
-	CreateBackup(context.Context) error
+	AwaitBackup(context.Context) error
 	Block(ctx context.Context, principal string) error
 	NewRenewal(caDir string) *renewal.Renewal
 	NewOrgOperator() (*organisation.Operator, error)

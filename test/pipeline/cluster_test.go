@@ -124,7 +124,8 @@ type backup struct {
 func (c *cluster) createBackup() (b backup) {
 	if c.kit == "" {
 		destination := filepath.Join(c.dir, fmt.Sprintf("backups-%d", c.incarnation))
-		c.run("backup", "init", "--to", destination, "--recipient", "ann.key.pub", "--recipient", "bob.key.pub")
+		c.run("backup", "init", "--every", "off", "--to", destination,
+			"--recipient", "ann.key.pub", "--recipient", "bob.key.pub")
 	}
 	// A change of leader can make a backup inexact, and the promise is for exact ones.
 	isExact := func() bool {

@@ -184,12 +184,16 @@ func (c *cluster) backUpDespiteKill(writer bool) (ended time.Time) {
 // vault is what is kept off the site: backups, their signer, and the keys of two operators.
 type vault struct{ dir, signer string }
 
-// newVault sets backups up.
+// newVault sets backups up, without a schedule.
 func (c *cluster) newVault() vault {
 	dir := c.t.TempDir()
 	c.commands("backup key new "+dir+"/ann.key", "backup key new "+dir+"/bob.key")
-	status := c.command(fmt.Sprintf("backup init --to %s/backups --recipient %[1]s/ann.key.pub "+
-		"--recipient %[1]s/bob.key.pub", dir))
+	line := fmt.Sprintf("backup init --to %s/backups --recipient %[1]s/ann.key.pub --recipient %[1]s/bob.key.pub", dir)
+	help, err := exec.Command(c.Binary, "backup", "init", "--help").Output()
+	if must(c.t, err); strings.Contains(string(help), "--every TIME") { // The previous release sets no schedule.
+		line += " --every off"
+	}
+	status := c.command(line)
 	return vault{dir, field(status[0], "signer")}
 }
 

@@ -209,7 +209,7 @@ func (c *cluster) withdrawTitlesAroundBackup() {
 	c.commandAs("billing", "mailbox create news.billing")
 	must(c.t, exec.Command("cp", "-a", filepath.Join(c.Dir, "ca"), filepath.Join(c.Dir, "old-ca")).Run())
 	c.commands("backup key new $TREE/ann.key", "backup key new $TREE/bob.key",
-		"backup init --to $TREE/backups --recipient $TREE/ann.key.pub --recipient $TREE/bob.key.pub",
+		"backup init --every off --to $TREE/backups --recipient $TREE/ann.key.pub --recipient $TREE/bob.key.pub",
 		"org withdraw partner news.early", "backup create",
 		"backup kit --out $TREE/recovery.kit --passphrase-file $TREE/pass",
 		"org withdraw partner news.late", "mailbox set news.billing audit=access")

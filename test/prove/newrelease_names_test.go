@@ -82,7 +82,8 @@ func TestNewReleaseWithNames(t *testing.T) {
 	must(t, os.WriteFile(filepath.Join(c.Dir, "kit.pass"), []byte("a passphrase for tests only\n"), 0o600))
 	c.commands("--as lab id rekey --yes", "--as billing export billing.ordered billing.kept --to $TREE/export.zst",
 		"backup key new $TREE/ann.key", "backup key new $TREE/bob.key",
-		"backup init --to $TREE/backups --recipient $TREE/ann.key.pub --recipient $TREE/bob.key.pub", "backup create",
+		"backup init --every off --to $TREE/backups --recipient $TREE/ann.key.pub --recipient $TREE/bob.key.pub",
+		"backup create",
 		"backup kit --out $TREE/recovery.kit --passphrase-file $TREE/kit.pass")
 	log, err := exec.Command(c.Binary, "--context", c.context, "audit", "export", "--access").Output()
 	must(t, err)

@@ -194,7 +194,8 @@ func (c *cluster) storeVerifiedBackup() {
 
 func (c *cluster) initBackups() (signer string) {
 	c.commands("backup key new $TREE/ann.key", "backup key new $TREE/bob.key")
-	status := c.command("backup init --to $TREE/backups --recipient $TREE/ann.key.pub --recipient $TREE/bob.key.pub")
+	status := c.command("backup init --every off --to $TREE/backups --recipient $TREE/ann.key.pub " +
+		"--recipient $TREE/bob.key.pub")
 	return field(status[0], "signer")
 }
 

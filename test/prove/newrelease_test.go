@@ -202,7 +202,8 @@ func (c *cluster) administer() (signer string) {
 	c.commands("--as billing mailbox create billing.erased", "--as shop send billing.erased erased",
 		"mailbox erase billing.erased --confirm billing.erased --wait --out $TREE/erased.pem",
 		"backup key new $TREE/ann.key", "backup key new $TREE/bob.key")
-	status := c.command("backup init --to $TREE/backups --recipient $TREE/ann.key.pub --recipient $TREE/bob.key.pub")
+	status := c.command("backup init --every off --to $TREE/backups --recipient $TREE/ann.key.pub " +
+		"--recipient $TREE/bob.key.pub")
 	c.commands("backup create", "id new former", "block former", "--as lab id rekey --yes", "key rotate --wait",
 		"--as shop send billing.signed second", "backup create")
 	log, err := exec.Command(c.Binary, "--context", c.context, "audit", "export").Output()

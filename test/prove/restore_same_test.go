@@ -27,7 +27,7 @@ grant add ex manage news.late
 issuer new web --people --out $TREE/web --url http://localhost:7490
 backup key new $TREE/a.key
 backup key new $TREE/b.key
-backup init --to $TREE/off --recipient $TREE/a.key.pub --recipient $TREE/b.key.pub`
+backup init --every off --to $TREE/off --recipient $TREE/a.key.pub --recipient $TREE/b.key.pub`
 
 // afterKit uses every feature that stores something.
 const afterKit = `id new sam
@@ -112,7 +112,7 @@ func TestRestoreReturnsTheSameCluster(t *testing.T) {
 	if listed := fmt.Sprint(restored.command("org ls")); strings.Contains(listed, "name:sub") {
 		t.Errorf("the register has taken a node's word: %s", listed)
 	}
-	restored.commands("org adopt --yes", "renew", "backup init --to "+filepath.Join(old.Dir, "off"))
+	restored.commands("org adopt --yes", "renew", "backup init --every off --to "+filepath.Join(old.Dir, "off"))
 	restored.awaitShippedLedger()
 	compareListings(t, before, restored.listEverything(old.context), valuesOf(result, "differences", "name"))
 

@@ -101,7 +101,7 @@ export class Cluster {
   async backUp() {
     mkdirSync(this.path('vault'))
     for (const key of ['a', 'b']) await this.go(`backup key new ${key}.key`)
-    await this.go(`backup init --to ${this.path('vault')} --recipient a.key.pub --recipient b.key.pub`)
+    await this.go(`backup init --every off --to ${this.path('vault')} --recipient a.key.pub --recipient b.key.pub`)
     await this.go('backup create')
   }
 

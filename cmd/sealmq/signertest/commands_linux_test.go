@@ -22,7 +22,7 @@ var firstDay = []string{
 	"sealmq --context shop.creds id rekey --yes; sealmq service update shop.creds",
 	"umask 077; echo a passphrase for the recovery kit >kit.pass",
 	"sealmq backup key new ann.key; sealmq backup key new bob.key",
-	"sealmq backup init --to $PWD/offsite --recipient ann.key.pub --recipient bob.key.pub",
+	"sealmq backup init --every off --to $PWD/offsite --recipient ann.key.pub --recipient bob.key.pub",
 	"sealmq renew",
 }
 

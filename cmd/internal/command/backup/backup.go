@@ -26,7 +26,6 @@ operators. The cluster has none of the private keys.
   sealmq backup key new ann.key
   sealmq backup key new bob.key
   sealmq backup init --to /mnt/vault/mq --recipient ann.key.pub --recipient bob.key.pub
-  sealmq backup schedule --every 5m
   sealmq backup kit --out prod.kit
   sealmq backup drill --kit prod.kit --key ann.key
 
@@ -96,57 +95,6 @@ func newStatus(a *cli.App) *cobra.Command {
 	return c
 }
 
-const initHelp = `Sets the backup destination and the recipients who can decrypt the backups. Run the
-command again to change either.
-
-Every node writes and reads a test file at the destination, and the command prints each
-node's result. Nothing is changed if a running node cannot use the destination. A node
-that is down is listed as not tested.
-
-DESTINATION is a directory that all nodes share, or s3://BUCKET/PREFIX?endpoint=HOST.
-For Amazon S3, HOST is s3.REGION.amazonaws.com. Each node reads its credentials from its
-own environment or from ~/.aws/credentials.
-
-A RECIPIENT is an age public key, or a file of such keys. After the recipients change,
-the next backup is a full backup. Without --recipient, the recipients are unchanged. A
-restored cluster keeps its previous recipients, and this command also restores its
-previous schedule.`
-
-func newInit(a *cli.App) *cobra.Command {
-	var to string
-	var recipients []string
-	var scheduled bool
-	c := backupRequest(a, "init --to DESTINATION --recipient A --recipient B",
-		"Configure the backup destination and recipients",
-		func(c *admin.Client, ctx context.Context) (*admin.Backups, error) {
-			b, err := restore.InitBackups(ctx, c, to, recipients)
-			scheduled = err == nil && b.Schedule.Every > 0
-			return b, err
-		})
-	c.Long = initHelp
-	c.PreRunE = func(*cobra.Command, []string) (err error) {
-		if to == "" {
-			return fail.Usage("missing --to DESTINATION: a directory, or s3://BUCKET/PREFIX")
-		}
-		if to, err = restore.ResolveAddress(to); err == nil && len(recipients) > 0 {
-			recipients, err = readRecipients(recipients)
-		}
-		return err
-	}
-	c.PostRun = func(*cobra.Command, []string) {
-		a.Out.Say("\nA restore needs the following, which backups do not contain. Keep them off-site:\n  a recovery " +
-			"kit, an operator's backup key, the storage credentials, and each service's identity")
-		if !scheduled {
-			a.Out.Say("next:  sealmq backup schedule --every 5m")
-		}
-		a.Out.Say("next:  sealmq backup kit --out FILE")
-	}
-	c.Flags().StringVar(&to, "to", "", "`DESTINATION` of the backups")
-	c.Flags().StringArrayVar(&recipients, "recipient", nil,
-		"`RECIPIENT` that can decrypt the backups; pass at least two")
-	return c
-}
-
 const createHelp = `Creates a backup of everything stored so far, and waits for it to finish. A node that
 leads as few groups as possible writes the backup while the cluster keeps serving
 clients. If that node fails, another node resumes the backup. Ctrl-C only stops waiting;
@@ -167,7 +115,7 @@ func newCreate(a *cli.App) *cobra.Command {
 				return err
 			}
 			return a.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				return Create(ctx, a, c, o, lost, a.Out.Document)
+				return create(ctx, a, c, o, lost)
 			})
 		},
 	}
@@ -178,27 +126,18 @@ func newCreate(a *cli.App) *cobra.Command {
 	return c
 }
 
-// Create waits for a new backup, and calls show with the result. lost has the mail groups that have no copy left.
-func Create(ctx context.Context, a *cli.App, c *client.Client, o admin.BackupOptions, lost []int,
-	show func(api.Document) error) (err error) {
-	began, shown := time.Now(), time.Time{}
-	o.Progress = func(run admin.BackupRun) {
-		if time.Since(shown) >= progressEvery {
-			shown = time.Now()
-			a.Out.Step("%s: %s", run.Node, api.ProgressText(run.Done, run.Total, time.Since(run.Started)))
-		}
-	}
+// create waits for a new backup, and prints the result. lost has the mail groups that have no copy left.
+func create(ctx context.Context, a *cli.App, c *client.Client, o admin.BackupOptions, lost []int) (err error) {
+	began := time.Now()
+	o.Progress = showRun(a)
 	var b *admin.Backups
 	if len(lost) > 0 {
 		b, err = admin.New(c).CreatePartialBackup(ctx, lost, o)
 	} else {
 		b, err = admin.New(c).CreateBackup(ctx, o)
 	}
-	if ctx.Err() != nil {
-		return fail.Advise(context.Canceled,
-			"the backup continues in the cluster: see sealmq backup status, or stop it with sealmq backup cancel")
-	} else if err != nil {
-		return fail.OperatorsOnly(fail.HintOn("unavailable", err, "%s", createAdvice(err)))
+	if err != nil {
+		return explainRun(ctx, err)
 	}
 	if len(lost) > 0 {
 		a.Out.Say("messages that are sent from now on are in no backup: stop the nodes, and restore this one")
@@ -208,13 +147,42 @@ func Create(ctx context.Context, a *cli.App, c *client.Client, o admin.BackupOpt
 	}
 	made := api.BackupMade{Kind: "BackupMade", BackupSummary: *api.BackupSummaryOf(b.Newest, began),
 		Head: api.BackupHead(b).String(), TookMS: api.Millis(time.Since(began)), Inexact: b.Inexact}
-	if err := show(made); err != nil || made.Lost == 0 {
+	if err := a.Out.Document(made); err != nil || made.Lost == 0 {
 		return err
 	}
 	return &fail.Error{
 		Exit: fail.ExitPartial, Code: "lost", Message: "the backup is missing messages that no node could read",
 		Hint: "start the nodes that are down, and create another backup",
 	}
+}
+
+// Await waits for the backup that was last requested.
+func Await(ctx context.Context, a *cli.App, c *client.Client) (*admin.Backups, error) {
+	b, err := admin.New(c).AwaitBackup(ctx, showRun(a))
+	if err != nil {
+		return nil, explainRun(ctx, err)
+	}
+	return b, nil
+}
+
+// showRun returns a function that prints the progress of a backup now and then.
+func showRun(a *cli.App) func(admin.BackupRun) {
+	var shown time.Time
+	return func(run admin.BackupRun) {
+		if time.Since(shown) >= progressEvery {
+			shown = time.Now()
+			a.Out.Step("%s: %s", run.Node, api.ProgressText(run.Done, run.Total, time.Since(run.Started)))
+		}
+	}
+}
+
+// explainRun adds advice to the error of waiting for a backup.
+func explainRun(ctx context.Context, err error) error {
+	if ctx.Err() != nil {
+		return fail.Advise(context.Canceled,
+			"the backup continues in the cluster: see sealmq backup status, or stop it with sealmq backup cancel")
+	}
+	return fail.OperatorsOnly(fail.HintOn("unavailable", err, "%s", createAdvice(err)))
 }
 
 // createAdvice names the way out of a failed backup.

@@ -15,6 +15,7 @@ import (
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/parse"
+	"github.com/sealmq/sealmq/manage/restore"
 )
 
 const scheduleHelp = `Sets how often the cluster creates a backup. The interval is roughly how much data you
@@ -27,32 +28,55 @@ the newest backup, so run it again, without flags, once the schedule is under wa
 // advisedThin is the period that the command advises for thinning, if the interval is shorter.
 const advisedThin = 5 * time.Minute
 
-// scheduler has the flags of "backup schedule".
+// scheduleFlags are --every and --rate.
+type scheduleFlags struct {
+	every, rate string
+	change      restore.ScheduleChange
+}
+
+func (f *scheduleFlags) add(c *cobra.Command) {
+	c.Flags().StringVar(&f.every, "every", "", "`TIME` between backups, such as 10s or 5m, or off")
+	c.Flags().StringVar(&f.rate, "rate", "", "write at most `SIZE` per second, such as 20MiB, or off")
+}
+
+// parse checks the flags, and sets f.change.
+func (f *scheduleFlags) parse() (err error) {
+	var every time.Duration
+	if f.every != "" && !parse.IsOff(f.every) {
+		if every, err = parse.Span(f.every); err != nil || every < time.Millisecond {
+			return fail.Usage("--every %s: must be a duration such as 5m, 1h or 1d, or off", f.every)
+		}
+	}
+	rate, err := parseRate(f.rate)
+	if err != nil {
+		return err
+	}
+	if err := backup.CheckSchedule(every.Milliseconds(), rate); err != nil {
+		return fail.Usage("%v", err)
+	}
+	if f.every != "" {
+		f.change.Every = &every
+	}
+	if f.rate != "" {
+		f.change.Rate = &rate
+	}
+	return nil
+}
+
+// scheduler is one invocation of "backup schedule".
 type scheduler struct {
 	*cli.App
-	every, rate string
-	wanted      admin.BackupSchedule
+	flags scheduleFlags
 }
 
 func newSchedule(a *cli.App) *cobra.Command {
 	s := &scheduler{App: a}
 	c := &cobra.Command{
 		Use: "schedule", Short: "Schedule automatic backups", Long: scheduleHelp, Args: cobra.NoArgs,
-		PreRunE: s.parseFlags, RunE: a.Run(s.run),
+		PreRunE: func(*cobra.Command, []string) error { return s.flags.parse() }, RunE: a.Run(s.run),
 	}
-	c.Flags().StringVar(&s.every, "every", "", "`TIME` between backups, such as 10s or 5m, or off")
-	c.Flags().StringVar(&s.rate, "rate", "", "write at most `SIZE` per second, such as 20MiB, or off")
+	s.flags.add(c)
 	return c
-}
-
-func (s *scheduler) parseFlags(*cobra.Command, []string) (err error) {
-	if s.every != "" && !parse.IsOff(s.every) {
-		if s.wanted.Every, err = parse.Span(s.every); err != nil || s.wanted.Every <= 0 {
-			return fail.Usage("--every %s: must be a duration such as 5m, 1h or 1d, or off", s.every)
-		}
-	}
-	s.wanted.Rate, err = parseRate(s.rate)
-	return err
 }
 
 func (s *scheduler) run(ctx context.Context, c *client.Client, _ []string) error {
@@ -79,16 +103,10 @@ func (s *scheduler) run(ctx context.Context, c *client.Client, _ []string) error
 
 func (s *scheduler) changeSchedule(ctx context.Context, c *client.Client) (*admin.Backups, error) {
 	b, err := admin.New(c).Backups(ctx)
-	if err != nil || s.every == "" && s.rate == "" {
+	if err != nil || s.flags.change == (restore.ScheduleChange{}) {
 		return b, err
 	}
-	if s.every == "" {
-		s.wanted.Every = b.Schedule.Every
-	}
-	if s.rate == "" {
-		s.wanted.Rate = b.Schedule.Rate
-	}
-	return admin.New(c).ScheduleBackups(ctx, s.wanted)
+	return admin.New(c).ScheduleBackups(ctx, s.flags.change.Apply(b.Schedule))
 }
 
 // estimateMonth assumes that every backup is like the newest, and that prune thins as advised. It also returns the

@@ -3,7 +3,6 @@ package finish
 import (
 	"context"
 
-	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/cmd/internal/command/access"
 	"github.com/sealmq/sealmq/cmd/internal/command/backup"
@@ -24,8 +23,9 @@ func (f *command) FindDirectories() (caDir, identityDir string, err error) {
 	return caDir, identityDir, err
 }
 
-func (f *command) CreateBackup(ctx context.Context) error {
-	return backup.Create(ctx, f.App, f.client, admin.BackupOptions{}, nil, func(api.Document) error { return nil })
+func (f *command) AwaitBackup(ctx context.Context) error {
+	_, err := backup.Await(ctx, f.App, f.client)
+	return err
 }
 
 func (f *command) Block(ctx context.Context, principal string) error {
