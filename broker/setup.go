@@ -72,11 +72,23 @@ func (o *Options) Setup(root string) (s backup.NodeSetup) {
 	omit("root_key", root+":" == atrest.FromPassphrase || root+":" == atrest.FromProgram)
 	omit("client.advertise", o.Client.Advertise != "")
 	omit("peer.advertise", o.Peer.Advertise != "")
-	omit("operator.listen", o.Operator.Address != "" || o.OperatorListener != nil)
-	omit("metrics.mailboxes", len(o.MetricsMailboxes) > 0)
-	omit("metrics.max_mailboxes", o.MaxMetricsMailboxes != 0 && o.MaxMetricsMailboxes != DefaultMetricsMailboxes)
+	keep := func(key, value string) {
+		omit(key, true) // Until every restored node has the setting again, doctor warns.
+		s.Listeners = append(s.Listeners, backup.Setting{Key: key, Value: value})
+	}
+	if o.Operator.Address != "" {
+		keep("operator.listen", o.Operator.Address)
+	} else {
+		omit("operator.listen", o.OperatorListener != nil)
+	}
+	if len(o.MetricsMailboxes) > 0 {
+		keep("metrics.mailboxes", strings.Join(o.MetricsMailboxes, ","))
+	}
+	if o.MaxMetricsMailboxes != 0 && o.MaxMetricsMailboxes != DefaultMetricsMailboxes {
+		keep("metrics.max_mailboxes", strconv.Itoa(o.MaxMetricsMailboxes))
+	}
 	for _, list := range o.addressLists() {
-		omit(list.Key, true)
+		keep(list.Key, list.Value)
 	}
 	for _, c := range backedUpSettings {
 		if value := c.value(o); Carries(c.key, value) {

@@ -54,6 +54,15 @@ func (n *Node) handleSetup(_ string, call *peerrpc.NodeSetup) error {
 	return nil
 }
 
+// handleListeners answers another node's request for the settings of this node's listeners.
+func (n *Node) handleListeners(_ string, call *peerrpc.NodeListeners) error {
+	if n.joined.Load() == nil {
+		return peerrpc.ErrRefused
+	}
+	call.Reply = n.Setup().Listeners
+	return nil
+}
+
 // handleCut passes a step of a backup's cut to the backup service. It refuses until the groups have started.
 func (n *Node) handleCut(from string, call *peerrpc.BackupCut) error {
 	if n.joined.Load() == nil {

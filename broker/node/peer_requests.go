@@ -23,6 +23,7 @@ func (n *Node) peerHandlers() peerrpc.Table[string] {
 		peerrpc.Handle(n.backups.HandleTrial),
 		peerrpc.Handle(n.backups.HandleCheck),
 		peerrpc.Handle(n.handleSetup),
+		peerrpc.Handle(n.handleListeners),
 		peerrpc.Handle(n.handleCut),
 		peerrpc.Handle(n.handleFollowLedger),
 		peerrpc.Handle(n.handleLacksPoint),

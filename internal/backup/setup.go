@@ -41,7 +41,10 @@ type NodeSetup struct {
 	Node        string
 	Authorities []Authority // the CAs that the node trusted
 	Settings    []Setting
-	Omitted     []string // the names of the node's settings that a backup does not include
+	Omitted     []string // the names of the node's settings that Settings does not include
+	// Listeners has the values of those omitted settings that say who may connect, and what the node shows to scrapers.
+	// [NodeSetup.Append] leaves them out: see [Run.WriteListeners].
+	Listeners []Setting
 }
 
 // Authority identifies a certificate authority.

@@ -204,12 +204,15 @@ type Setup struct {
 	Rate       int64          `json:"rate_bytes"`
 	Recipients []string       `json:"recipients"` // fingerprints
 	NotCarried []Unfinished   `json:"not_carried"`
+
+	Listeners []SetupSetting `json:"listeners,omitempty"` // allow-lists, proxies and metrics, which differ by node
 }
 
 func (d *Setup) Render(p *Page) {
 	if d.Known {
 		p.Line("\nCarried over to all nodes:")
 		d.renderSettings(p)
+		d.renderListeners(p)
 	} else {
 		p.Line("\nThis backup predates feature level 4 and contains no settings, CAs or schedule.\nThe nodes get " +
 			"the settings of sealmq init. Compare them with the former settings, especially\nclient.post_quantum, " +
@@ -252,6 +255,20 @@ func (d *Setup) renderSettings(p *Page) {
 		doctor.ScheduleText(d.EveryS, d.Rate))
 	for _, note := range notes {
 		p.Line("  note: %s", note)
+	}
+}
+
+// renderListeners prints the settings that each node gets back for itself.
+func (d *Setup) renderListeners(p *Page) {
+	if d.Listeners != nil {
+		p.Line("\nCarried over to each node that keeps its address. Others get only the allow-lists and metrics:")
+	}
+	for _, s := range d.Listeners {
+		line := "  " + s.Key + "=" + s.Value
+		for _, node := range slices.Sorted(maps.Keys(s.Others)) {
+			line += "; " + node + " had " + s.Others[node]
+		}
+		p.Line("%s", line)
 	}
 }
 

@@ -21,7 +21,7 @@ var RestoreDifferences = []Difference{
 	{"numbers", "Sequence numbers are higher, and earlier handles and replay positions are void"},
 	{"accounts", "An account that has enrolled, or lost a credential or a role, after the backup needs a reset"},
 	{"nodes", "Nodes have new keys and certificates, groups are placed anew, and removed nodes are forgotten"},
-	{"host_settings", "Zones, root key protection, the operator listener and network settings must be set again"},
+	{"host_settings", "Zones, root key protection, and the proxies of nodes at new addresses must be set again"},
 	{"backups", "Backups and the kit need backup finish. Erasures are outstanding until the old ones are pruned"},
 	{"statements", "Names and titles that the kit lacks are renewed only once confirmed, and erased ones never"},
 	{"certificates", "There is a new admin. renew has you confirm what the kit lacks, and needs unused ones as files"},

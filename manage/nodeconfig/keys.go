@@ -345,6 +345,12 @@ func (k Key) TOML(text string) string {
 		return strconv.FormatInt(k.Number(text), 10)
 	case KindSwitch:
 		return text
+	case KindRanges, KindPatterns:
+		var items []string
+		for _, item := range splitPatterns(text) {
+			items = append(items, strconv.Quote(item))
+		}
+		return "[" + strings.Join(items, ", ") + "]"
 	}
 	return strconv.Quote(text)
 }

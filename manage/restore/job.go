@@ -57,6 +57,9 @@ func (j *Job) openBackup(ctx context.Context) (from noderestore.Restoration, err
 	if from.Backup, err = j.Series.Open(ctx, l, j.Keys); err != nil {
 		return from, err
 	}
+	if err := from.Backup.ReadListeners(ctx); err != nil {
+		return from, err
+	}
 	if err := rebuild.CheckRestoredGroups(from); err != nil {
 		return from, provision.FlagError(err, "")
 	}

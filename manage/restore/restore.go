@@ -113,7 +113,7 @@ func (j *Job) writeTree(ctx context.Context, o rebuild.RestoreOptions, onePass b
 	b := o.From.Backup
 	o.Shared = true
 	o.Inhabit = func(c *local.Cluster) error {
-		return cmp.Or(applySetup(SetupOf(b.Summary.Setup), c), provision.AddAdmin(c))
+		return cmp.Or(applySetup(b.Summary.Setup, c), provision.AddAdmin(c))
 	}
 	var removed []*org.Statement
 	var waiting int
@@ -136,6 +136,7 @@ func (j *Job) writeTree(ctx context.Context, o rebuild.RestoreOptions, onePass b
 	r := j.summarise(o.From, restored)
 	r.Cluster, r.Dropped, r.Unconfirmed = cluster, removed, waiting
 	j.adviseOnInstalling(cluster)
+	j.warnOfMovedListeners(b.Summary.Setup, cluster.Nodes[0].Options.Members)
 	j.warnOfLostAddresses(r.FormerNodes, cluster, restored)
 	return r, nil
 }

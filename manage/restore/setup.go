@@ -25,7 +25,11 @@ func SetupOf(setup *backup.Setup) *api.Setup {
 	for _, r := range setup.Recipients {
 		d.Recipients = append(d.Recipients, backup.FingerprintOf(r).String())
 	}
+	listeners := listListenerValues(setup)
 	for _, name := range setup.Unfinished() {
+		if listeners[name] != nil {
+			continue
+		}
 		why, next := doctor.SetUpAgain(name)
 		if name == backup.UnfinishedBackups && len(setup.Recipients) == 0 {
 			next = doctor.InitWithRecipients("DESTINATION")
@@ -49,6 +53,9 @@ func SetupOf(setup *backup.Setup) *api.Setup {
 			s := findCommonestValue(k.Name, values)
 			s.MoreMemory = k.Name == "limits.memory" && k.Number(s.Value) > k.Number(k.Default)
 			d.Settings = append(d.Settings, s)
+		}
+		if values := listeners[k.Name]; values != nil {
+			d.Listeners = append(d.Listeners, findCommonestValue(k.Name, values))
 		}
 	}
 	return d
@@ -75,12 +82,28 @@ func findCommonestValue(key string, values []nodeValue) api.SetupSetting {
 	return s
 }
 
-// applySetup writes the settings into the configuration of every node of a restored cluster.
-func applySetup(d *api.Setup, c *local.Cluster) error {
-	values := map[string]string{}
-	for _, s := range d.Settings {
-		k, _ := nodeconfig.Lookup(s.Key)
-		values[s.Key] = k.TOML(s.Value)
+// applySetup writes the former settings into the configuration of every node of a restored cluster. setup may be nil.
+func applySetup(setup *backup.Setup, c *local.Cluster) error {
+	if setup == nil {
+		return nil
 	}
-	return c.Configure(values)
+	shared := SetupOf(setup).Settings
+	for i, n := range c.Nodes {
+		values := chooseListeners(setup, n.Options.Members[i], n.Options.Members)
+		if n.Options.Operator.Address == "" { // The operator has declined this listener.
+			delete(values, "operator.listen")
+		}
+		for _, s := range shared {
+			values[s.Key] = s.Value
+		}
+		for key, value := range values {
+			k, _ := nodeconfig.Lookup(key)
+			values[key] = k.TOML(value)
+		}
+		alone := local.Cluster{Dir: c.Dir, Nodes: c.Nodes[i : i+1]}
+		if err := alone.Configure(values); err != nil {
+			return err
+		}
+	}
+	return nil
 }

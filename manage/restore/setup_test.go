@@ -12,7 +12,6 @@ import (
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/internal/backup"
-	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/nodeconfig"
 	"github.com/sealmq/sealmq/wire"
@@ -27,7 +26,7 @@ var (
 		"limits.connections": "77", "limits.memory": "1GiB", "limits.mailboxes": "99", "limits.share": "40%",
 		"log.level": "warn", "log.format": "text", "log.names": "true",
 	}
-	// It lists these if they have such a value.
+	// A summary only lists these if they have such a value. The values of siteKeys and hostKeys are kept apart.
 	listedKeys = map[string]string{
 		"zone": "west", "root_key": "exec:vault.sh", "client.advertise": "mq.example:1",
 		"peer.advertise": "mq.example:2", "operator.listen": "127.0.0.1:3", "journal.max": "4GiB",
@@ -79,12 +78,12 @@ func setupWith(t *testing.T, flags map[string]string, root string) backup.NodeSe
 }
 
 // restoredConfigs returns the configurations that a restore writes for two nodes.
-func restoredConfigs(t *testing.T, d *api.Setup) (all []*nodeconfig.Config) {
+func restoredConfigs(t *testing.T, setup *backup.Setup) (all []*nodeconfig.Config) {
 	tree, err := local.Provision(local.Options{
 		Dir: filepath.Join(t.TempDir(), "new"), Nodes: 2, Shared: true, Unformatted: true,
 	})
 	if err == nil {
-		err = applySetup(d, tree)
+		err = applySetup(setup, tree)
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -109,7 +108,7 @@ func TestRestoreWritesTheFormerSettings(t *testing.T) {
 		if s.Omitted != nil {
 			t.Errorf("%v are listed", s.Omitted)
 		}
-		for _, c := range restoredConfigs(t, SetupOf(&backup.Setup{Nodes: []backup.NodeSetup{s}})) {
+		for _, c := range restoredConfigs(t, &backup.Setup{Nodes: []backup.NodeSetup{s}}) {
 			for key, want := range test.want {
 				if c.Text(key) != want {
 					t.Errorf("%s of %s is %s, not %s", key, c.Text("node"), c.Text(key), want)
@@ -119,7 +118,7 @@ func TestRestoreWritesTheFormerSettings(t *testing.T) {
 	}
 }
 
-func TestBackupHasOnlyTheNamesOfListedSettings(t *testing.T) {
+func TestSummaryHasOnlyTheNamesOfListedSettings(t *testing.T) {
 	for _, root := range []string{"exec", "passphrase"} {
 		s := setupWith(t, listedKeys, root)
 		if slices.Sort(s.Omitted); !slices.Equal(s.Omitted, slices.Sorted(maps.Keys(listedKeys))) {
@@ -127,7 +126,7 @@ func TestBackupHasOnlyTheNamesOfListedSettings(t *testing.T) {
 		}
 		for key, value := range listedKeys {
 			if strings.Contains(string(s.Append(nil)), value) {
-				t.Errorf("a backup has the value of %s", key)
+				t.Errorf("a summary has the value of %s", key)
 			}
 		}
 	}
@@ -144,7 +143,7 @@ func TestRestoreAppliesTheAllowListAgain(t *testing.T) {
 	if len(d.Settings) != 1 || len(d.Refused) != len(refused) {
 		t.Errorf("%+v", d)
 	}
-	c := restoredConfigs(t, d)[0]
+	c := restoredConfigs(t, &backup.Setup{Nodes: []backup.NodeSetup{n}})[0]
 	text, err := os.ReadFile(c.File)
 	if err != nil || c.Text("limits.connections") != "7" || strings.Contains(string(text), "vault") {
 		t.Errorf("%s, %v", text, err)

@@ -46,12 +46,7 @@ func (w *writer) askSetups(ctx context.Context) error {
 	var all sync.WaitGroup
 	for i, other := range others {
 		if other.Reachable { // or the request would wait for its whole timeout
-			all.Go(func() {
-				var call peerrpc.NodeSetup
-				if w.o.Peers.Call(ctx, other.Node, &call) == nil {
-					replies[i] = &call.Reply
-				}
-			})
+			all.Go(func() { replies[i] = w.askSetup(ctx, other.Node) })
 		}
 	}
 	all.Wait()
@@ -65,6 +60,23 @@ func (w *writer) askSetups(ctx context.Context) error {
 	}
 	return context.Cause(ctx)
 }
+
+// askSetup returns the setup of another node, or nil. A node of version 0.7.0 tells only the names of its listeners'
+// settings.
+func (w *writer) askSetup(ctx context.Context, node string) *backup.NodeSetup {
+	var setup peerrpc.NodeSetup
+	if w.o.Peers.Call(ctx, node, &setup) != nil {
+		return nil
+	}
+	var listeners peerrpc.NodeListeners
+	if len(setup.Reply.Omitted) > 0 && w.o.Peers.Call(ctx, node, &listeners) == nil {
+		setup.Reply.Listeners = listeners.Reply
+	}
+	return &setup.Reply
+}
+
+// writeListeners writes the part of the setup that is not in the summary.
+func (w *writer) writeListeners(context.Context) error { return w.run.WriteListeners(w.summary.Setup) }
 
 // unfinishedSetup returns what a restore could not carry over. A restore of a backup without a setup writes no list,
 // and still leaves the backups to set up.

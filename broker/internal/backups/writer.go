@@ -59,7 +59,7 @@ func (w *writer) writeBackup(ctx context.Context) (end peerrpc.BackupReport, err
 	}
 	defer w.run.Close()
 	for _, step := range []func(context.Context) error{
-		w.writeRows, w.findWitnesses, w.askSetups, w.writeContents, w.stateExactness,
+		w.writeRows, w.findWitnesses, w.askSetups, w.writeListeners, w.writeContents, w.stateExactness,
 	} {
 		if err := step(ctx); err != nil {
 			return end, err

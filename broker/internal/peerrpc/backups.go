@@ -173,6 +173,25 @@ func (c *DestinationCheck) RequestFields(f *Fields) {
 	f.End()
 }
 
+// NodeListeners asks for [backup.NodeSetup.Listeners], which the reply to [NodeSetup] has no room for.
+type NodeListeners struct {
+	Reply []backup.Setting
+}
+
+// maxListenerSettings limits the reply to [NodeListeners].
+const maxListenerSettings = 64
+
+func (*NodeListeners) Op() Op { return 38 }
+
+func (*NodeListeners) RequestFields(*Fields) {}
+
+func (c *NodeListeners) ReplyFields(f *Fields) {
+	List(f, &c.Reply, maxListenerSettings, func(s *backup.Setting) {
+		f.Text(&s.Key)
+		f.Text(&s.Value)
+	})
+}
+
 // NodeSetup asks for the part of a node's configuration that backups include.
 type NodeSetup struct {
 	Reply backup.NodeSetup

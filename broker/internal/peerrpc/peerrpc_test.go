@@ -54,6 +54,7 @@ func examples() (map[string]Call, []Request) {
 		"trial":         &DestinationTrial{id, [32]byte{9}, "/b", Verdict{true, "why"}},
 		"check":         &DestinationCheck{"/b", Verdict{false, "why"}, 0},
 		"setup":         &NodeSetup{backup.NodeSetup{Node: "a", Omitted: []string{"o"}}},
+		"listeners":     &NodeListeners{[]backup.Setting{{Key: "k", Value: "v"}}},
 		"certificate":   &KeepCertificate{seen, Outcome{3}},
 		"standing":      &ReplicaStatus{NodeStatus{true, false, "z", 1, 2, []GroupStatus{group}}},
 		"move":          &Announce{"p:1", "c:2", "z", "why"},
