@@ -88,9 +88,10 @@ const (
 	createDamage = 1 // of BackupCreate
 	createLost   = 2
 
-	verifiedKit   = 1 // of BackupVerified; critical
-	verifiedDone  = 2 // critical
-	verifiedNewer = 3 // critical
+	verifiedKit    = 1 // of BackupVerified; critical
+	verifiedDone   = 2 // critical
+	verifiedNewer  = 3 // critical
+	verifiedFormer = 4 // critical
 
 	statusCurrent = 1 // of BackupStatus
 	statusFiles   = 2
@@ -106,6 +107,7 @@ const (
 	backupsDrill   = 9
 	backupsNewer   = 10
 	backupsFiles   = 11
+	backupsFormer  = 12
 )
 
 // These limits keep each backup option within [OptionBytes].
@@ -266,6 +268,30 @@ func (m *BackupVerified) DismissNewer() { m.Options = m.Options.Set(verifiedNewe
 
 // DismissesNewer reports whether the request has the option that [BackupVerified.DismissNewer] adds.
 func (m *BackupVerified) DismissesNewer() bool { return m.Options.has(verifiedNewer) }
+
+// SetFormer makes the request record the signer of the cluster that this one has replaced.
+func (m *BackupVerified) SetFormer(signer [32]byte) {
+	m.Options = m.Options.Set(verifiedFormer|OptionCritical, signer[:])
+}
+
+// Former returns the signer that [BackupVerified.SetFormer] added. ok is false if the option is absent.
+func (m *BackupVerified) Former() (signer [32]byte, ok bool) {
+	ok = readOption(m.Options, verifiedFormer, func(r *codec.Reader) { signer = r.Array32() })
+	return signer, ok
+}
+
+// SetFormerKept adds the time until which the backups of the recorded former signer are kept.
+func (m *BackupStatusReply) SetFormerKept(untilMillis int64) {
+	m.Options = m.Options.Set(backupsFormer, codec.AppendU64(nil, uint64(untilMillis)))
+}
+
+// FormerKept returns the time that [BackupStatusReply.SetFormerKept] added, or 0.
+func (m *BackupStatusReply) FormerKept() (untilMillis int64) {
+	if !readOption(m.Options, backupsFormer, func(r *codec.Reader) { untilMillis = int64(r.U64()) }) {
+		return 0
+	}
+	return untilMillis
+}
 
 // BackupKit identifies the recovery kit that an operator created most recently.
 type BackupKit struct {

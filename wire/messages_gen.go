@@ -4675,7 +4675,7 @@ func (m *BackupVerified) Append(dst []byte) []byte {
 func (m *BackupVerified) read(r *codec.Reader) {
 	m.Number = r.U64()
 	m.TimeMillis = int64(r.U64())
-	m.Options = readOptions(r, m.Options, verifiedKit, verifiedDone, verifiedNewer)
+	m.Options = readOptions(r, m.Options, verifiedKit, verifiedDone, verifiedNewer, verifiedFormer)
 }
 
 // Type returns [TypeBackupOpen].

@@ -21,6 +21,7 @@ type Backups interface {
 	Status() node.BackupStatus
 	Copies(ctx context.Context) int
 	Footprint(ctx context.Context) (backup.Footprint, error)
+	Predecessor(ctx context.Context) (*backup.Predecessor, error)
 	Init(ctx context.Context, destination string, recipients []string) (notes []string, err error)
 	Schedule(ctx context.Context, everyMillis, rateBytes int64) error
 	Ask(ctx context.Context, full bool, rateBytes int64) error
@@ -32,6 +33,7 @@ type Backups interface {
 	NoteDrill(ctx context.Context, number uint64, failed bool) error
 	DismissNewer(ctx context.Context) error
 	NoteDone(ctx context.Context, texts []string) error
+	NoteFormer(ctx context.Context, former [32]byte) error
 	Open(ctx context.Context, principal string) error
 }
 
@@ -60,6 +62,9 @@ func handleBackupStatus(r *request, m *wire.BackupStatus) (wire.Message, error) 
 		if countFiles {
 			if f, err := r.server.o.Backups.Footprint(ctx); err == nil { // The status reports a destination that fails.
 				reply.SetFiles(f.Files, f.Reused)
+			}
+			if p, _ := r.server.o.Backups.Predecessor(ctx); p != nil {
+				reply.SetFormerKept(p.KeptUntil.UnixMilli())
 			}
 		}
 		return reply, nil
@@ -153,6 +158,10 @@ func handleBackupVerified(r *request, m *wire.BackupVerified) (wire.Message, err
 		if texts, ok := m.Done(); ok {
 			act := r.newRoutineEvent(audit.BackupTask, "done=%d", len(texts))
 			return nil, r.runAudited(act, func() error { return b.NoteDone(ctx, texts) })
+		}
+		if former, ok := m.Former(); ok {
+			act := r.newAuditEvent(audit.BackupTask, "", "former_signer=%x", former)
+			return nil, r.runAudited(act, func() error { return b.NoteFormer(ctx, former) })
 		}
 		if m.DismissesNewer() {
 			act := r.newAuditEvent(audit.BackupTask, "", "dismissed_backups=%d", len(b.Status().Newer))

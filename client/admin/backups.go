@@ -35,6 +35,9 @@ type Backups struct {
 	// NewestFiles is the number of files that Newest has written, and NewestReusedRuns the number of earlier runs whose
 	// files it needs. Only [Client.BackupsWithFiles] sets them. NewestFiles is 0 if they are unknown.
 	NewestFiles, NewestReusedRuns int64
+	// FormerKept is the time from which a prune deletes the backups of the signer that [Client.NoteFormerSigner] has
+	// recorded. Only [Client.BackupsWithFiles] sets it. It is zero if there is no record, or if that is unknown.
+	FormerKept time.Time
 
 	Damage BackupDamage
 	// Nodes reports which nodes can use the destination.
@@ -169,6 +172,7 @@ func backupsOf(r *wire.BackupStatusReply) *Backups {
 	if written, reusedRuns, ok := r.Files(); ok {
 		b.NewestFiles, b.NewestReusedRuns = written, reusedRuns
 	}
+	b.FormerKept = transport.TimeOf(r.FormerKept())
 	if kit, ok := r.Kit(); ok {
 		b.Kit = BackupKit{transport.TimeOf(kit.MadeMillis), kit.Digest}
 	}
@@ -223,9 +227,9 @@ func (c *Client) CurrentBackups(ctx context.Context) (*Backups, error) {
 	return b, c.t.LacksOn(">", wire.ActionStat, err)
 }
 
-// BackupsWithFiles is like [Client.Backups], but the node also reads the newest manifest at the destination, to set
-// [Backups.NewestFiles]. That remains 0 if the caller is not an operator, or if the destination does not answer within
-// a few seconds.
+// BackupsWithFiles is like [Client.Backups], but the node also reads the destination, to set [Backups.NewestFiles]
+// and [Backups.FormerKept]. Those remain zero if the caller is not an operator, or if the destination does not answer
+// within a few seconds.
 func (c *Client) BackupsWithFiles(ctx context.Context) (*Backups, error) {
 	var m wire.BackupStatus
 	m.SetCountFiles()
@@ -361,6 +365,14 @@ func (c *Client) NoteKit(ctx context.Context, kit BackupKit) (*Backups, error) {
 func (c *Client) NoteDone(ctx context.Context, texts ...string) (*Backups, error) {
 	var m wire.BackupVerified
 	m.SetDone(texts)
+	return c.sendBackupRequest(ctx, &m)
+}
+
+// NoteFormerSigner records that this cluster has permanently replaced the one whose backups have another signer. Six
+// days later, a prune deletes those backups. If they are not at the destination, [Backups.ToDo] gets "former_backups".
+func (c *Client) NoteFormerSigner(ctx context.Context, signer [32]byte) (*Backups, error) {
+	var m wire.BackupVerified
+	m.SetFormer(signer)
 	return c.sendBackupRequest(ctx, &m)
 }
 

@@ -118,7 +118,7 @@ func (s *Series) RemoveFormer(ctx context.Context, f Former, now time.Time, dry 
 		return p, err
 	}
 	_, err = r.removeAll(ctx, only(r.series.files.otherNames(), func(name string) bool {
-		return f.Rehearsal || !strings.HasPrefix(name, ledgerDir)
+		return f.Rehearsal || !outlastsSigner(name)
 	}))
 	if err != nil {
 		return p, err

@@ -18,6 +18,7 @@ import (
 // Names below CLUSTER/SIGNER/:
 //
 //	init-ID             written when backups are set up; also what tries the destination out, if that stays
+//	former-signer       names the signer of the cluster that this one has replaced
 //	list/NUMBER-RUN     a backup
 //	run/RUN/KIND-ID     an object
 //	run/RUN/part-N      what an unfinished run has written since its last part
@@ -25,6 +26,7 @@ import (
 //	ledger/NUMBER-ID    an entry of the ledger
 const (
 	initPrefix = "init-"
+	formerFile = "former-signer"
 	listDir    = "list/"
 	runDir     = "run/"
 	secretsDir = "secrets/"

@@ -19,7 +19,7 @@ const (
 
 	// MaxUnfinished is the maximum number of items that a restored cluster lists as still to be set up.
 	MaxUnfinished = 16
-	// UnfinishedBackups is the item in that list that refers to the cluster's backups. All other items are settings.
+	// UnfinishedBackups is the item in that list that refers to the cluster's backups.
 	UnfinishedBackups = "backups"
 )
 

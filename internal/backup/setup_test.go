@@ -18,7 +18,7 @@ func sampleSummary() Summary {
 		Format: 6, Level: 4, Incarnation: 1, Node: "n1", StoreRows: []byte{1, 'k', 1, 'v'}, Digests: [][32]byte{{}},
 		Setup: &Setup{
 			Nodes: []NodeSetup{{
-				"n1", []Authority{{"peer", [8]byte{9}, 1000}}, []Setting{{"log.names", "true"}}, []string{"zone"},
+				"n1", []Authority{{"peer", [8]byte{9}, 1000}}, []Setting{{"log.names", "true"}}, []string{"zone"}, nil,
 			}},
 			Silent: []string{"n2"}, EveryMillis: 256, RateBytes: 2, Recipients: []string{"age1"},
 			Inherited: []string{"root_key"},

@@ -169,7 +169,7 @@ func (s *Series) verifyRest(ctx context.Context, v *Verified, expect Head) error
 	for name := range s.files.names("") {
 		run, ofRun := runOf(name)
 		known := ofRun && (!v.finished[run] || v.needed[name] || isPart(name)) || strings.HasPrefix(name, initPrefix) ||
-			numberOf(listDir, name) > 0 || numberOf(ledgerDir, name) > 0
+			numberOf(listDir, name) > 0 || numberOf(ledgerDir, name) > 0 || name == formerFile
 		if !known {
 			v.Extra = append(v.Extra, s.prefix+name)
 		}

@@ -99,6 +99,7 @@ func Diagnose(f *Facts) []Finding {
 		d.checkUnfinishedRestore()
 		d.checkRecoveryKit()
 		d.checkOldSecrets()
+		d.checkFormerDestination()
 		d.checkRecentBlocks()
 	} else if f.Outage != nil {
 		d.add(notServed, "", "%s", errorWithoutHint(f.Outage)).advise("ask an operator to run: sealmq doctor")

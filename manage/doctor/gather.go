@@ -66,6 +66,7 @@ func (f *Facts) AskCluster(ctx context.Context, c *client.Client) {
 		f.Blocks, err = client.Collect(admin.New(c).Blocks(ctx))
 		f.noteFailure("blocks", err)
 		f.askLayout(ctx, c)
+		f.askFormerKept(ctx, c)
 		defer f.askNodes(ctx, c) // last, because a key service may use up the time
 	}
 	if f.Security != nil {

@@ -4,10 +4,11 @@ import (
 	"slices"
 
 	"github.com/sealmq/sealmq/client/admin"
+	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/human"
 )
 
-// unfinishedBackups is the one name in [admin.Backups.ToDo] that is not that of a setting.
+// unfinishedBackups is the name in [admin.Backups.ToDo] that stands for the backups of the restored cluster.
 const unfinishedBackups = "backups"
 
 // checkUnfinishedRestore reports what has yet to be set up again after a restore.
@@ -29,6 +30,8 @@ func Unfinished(b *admin.Backups, nodes []admin.NodeStatus) []Finding {
 			}
 		}
 		switch {
+		case name == backup.UnfinishedFormer: // See checkFormerDestination.
+			continue
 		case name != unfinishedBackups && lacking != nil:
 			why += "; not set up on " + joinList(lacking)
 		case name != unfinishedBackups, b.Signer != "" && b.Schedule.Every > 0:
@@ -58,6 +61,8 @@ func adviseOnSetUp(b *admin.Backups) string {
 // setUpAgain has what a restore cannot carry over: what the former cluster had, and how to set it up again.
 var setUpAgain = map[string]struct{ was, next string }{
 	unfinishedBackups: {"the restored cluster has no backup destination", FinishRestore},
+	backup.UnfinishedFormer: {"an earlier cluster has left its backups at another destination",
+		"delete them there, then: sealmq backup dismiss " + backup.UnfinishedFormer},
 	"leader-zone": {"the original cluster preferred one zone for its leaders",
 		"when the nodes have their zones: sealmq cluster set leader-zone=ZONE"},
 	"root_key": {"a passphrase or a key service protected the original root keys, which a restore does not repeat",

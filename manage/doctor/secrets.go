@@ -1,17 +1,49 @@
 package doctor
 
 import (
+	"context"
+	"slices"
 	"time"
 
+	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
+	"github.com/sealmq/sealmq/internal/backup"
 )
-
-// formerBackupsKept is how long an operator has to notice that a restore has taken the wrong backup, or lacks a
-// mailbox. It leaves a day to complete the erasures from before the restore.
-const formerBackupsKept = 6 * 24 * time.Hour
 
 // secretsOverdue is a day more than the 7 within which an erasure has to reach all backups.
 const secretsOverdue = 8 * 24 * time.Hour
+
+// pruneDelay is how long a daily prune may take to notice that backups are due.
+const pruneDelay = 24 * time.Hour
+
+// hasFormerSecrets reports whether the destination has secrets from before a restore.
+func hasFormerSecrets(b *admin.Backups) bool {
+	return b != nil && b.OldestSecrets.Unix() > 0 && b.OldestSecrets.Before(b.Restored)
+}
+
+// askFormerKept finds out whether a prune will delete the secrets from before a restore.
+func (f *Facts) askFormerKept(ctx context.Context, c *client.Client) {
+	if !hasFormerSecrets(f.Status.Backups) {
+		return
+	}
+	b, err := admin.New(c).BackupsWithFiles(ctx)
+	if f.noteFailure("former backups", err); err == nil {
+		f.Status.Backups.FormerKept = b.FormerKept
+	}
+}
+
+// checkFormerDestination reports the backups from before a restore that no prune of this cluster reaches.
+func (d *diagnosis) checkFormerDestination() {
+	b := d.Status.Backups
+	if b == nil || !slices.Contains(b.ToDo, backup.UnfinishedFormer) {
+		return
+	}
+	d.add(oldSecrets, backup.UnfinishedFormer, "the backups from before the restore are at another destination, "+
+		"where their secrets never expire").
+		advise("after %s, and once sealmq backup verify passes, delete them there by hand, with all their versions. "+
+			"Then: sealmq backup dismiss %s", formatTime(b.Restored.Add(backup.FormerKept).UnixMilli()),
+			backup.UnfinishedFormer)
+}
 
 // checkOldSecrets reports secrets at the destination that keep erasures from completing. The nodes look at each backup.
 func (d *diagnosis) checkOldSecrets() {
@@ -22,9 +54,10 @@ func (d *diagnosis) checkOldSecrets() {
 			"lack permission to list versions, another signer was in use at the same time, or the cluster's time was "+
 			"set back").
 			advise("grant the nodes s3:ListBucketVersions, or check the output of: sealmq backup prune --dry-run")
-	case b.OldestSecrets.Before(b.Restored):
-		d.add(oldSecrets, "", "the signer from before the restore has secrets at the destination, and these never "+
-			"expire; sealmq backup ls --signers shows its key").
+	case hasFormerSecrets(b) && d.Now.Before(b.FormerKept.Add(pruneDelay)):
+	case hasFormerSecrets(b):
+		d.add(oldSecrets, "", "the signer from before the restore still has secrets at the destination; "+
+			"sealmq backup ls --signers shows its key").
 			advise("%s", adviseOnFormerBackups(b, d.Now))
 	case d.Now.Sub(b.OldestSecrets) > secretsOverdue:
 		d.add(oldSecrets, "", "the last backup found secrets from %s at the destination",
@@ -35,7 +68,7 @@ func (d *diagnosis) checkOldSecrets() {
 
 // adviseOnFormerBackups advises deleting the backups from before a restore only when others have replaced them.
 func adviseOnFormerBackups(b *admin.Backups, now time.Time) string {
-	switch until := b.Restored.Add(formerBackupsKept); {
+	switch until := b.Restored.Add(backup.FormerKept); {
 	case now.Before(until):
 		return "keep its backups until " + formatTime(until.UnixMilli()) +
 			", in case the restored one lacks something. " +

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client/admin"
+	"github.com/sealmq/sealmq/internal/backup"
 )
 
 func TestFormerBackupsStayUntilTheyAreReplaced(t *testing.T) {
@@ -32,6 +33,19 @@ func TestFormerBackupsStayUntilTheyAreReplaced(t *testing.T) {
 		found := Diagnose(f)
 		if ids(found) != "old_secrets" || strings.Contains(found[0].Next, "backup prune") != test.deletes {
 			t.Errorf("%s: %+v", name, found)
+		}
+	}
+}
+
+func TestRecordedFormerBackupsAreLeftToPrune(t *testing.T) {
+	for overdue, want := range map[time.Duration]string{-5 * pruneDelay: "", time.Hour: "", pruneDelay: "old_secrets"} {
+		f := healthy()
+		b := f.Status.Backups
+		b.FormerKept = f.Now.Add(-overdue)
+		b.Restored = b.FormerKept.Add(-backup.FormerKept)
+		b.OldestSecrets = b.Restored.Add(-backup.SecretsLife)
+		if found := Diagnose(f); ids(found) != want {
+			t.Errorf("%v after the date: %+v", overdue, found)
 		}
 	}
 }

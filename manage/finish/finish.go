@@ -182,6 +182,7 @@ const (
 func (f *finisher) listSteps() []step {
 	return append([]step{
 		{name: backupsStep, inspect: f.inspectBackups, perform: f.setUpBackups},
+		{name: "former", inspect: f.inspectFormer, perform: f.recordFormer},
 		{name: revocationsStep, inspect: f.inspectRevocations, perform: f.revokeFormer},
 		{name: "names", inspect: f.inspectNames, perform: f.adoptNames, isAlwaysPerformed: true},
 		f.newCertificatesStep(),

@@ -17,9 +17,12 @@ import (
 
 // Pruning is what a prune has deleted, or would delete.
 type Pruning struct {
-	Pruned        backup.Pruned // includes the leftovers
-	Leftovers     backup.Leftovers
-	FormerSigners []backup.Signer // those that still have mailbox secrets at the destination
+	Pruned    backup.Pruned // includes the leftovers
+	Leftovers backup.Leftovers
+	// FormerSigners still have mailbox secrets at the destination, and no prune will delete them. Waiting has the
+	// predecessors whose backups a later prune deletes.
+	FormerSigners []backup.Signer
+	Waiting       []backup.Predecessor
 	// Incomplete says why files remain that should have been deleted. The other fields are valid all the same.
 	Incomplete error
 }
@@ -36,9 +39,34 @@ func (s *Source) preparePrune(ctx context.Context) (*admin.Backups, error) {
 	return s.AskBackups(ctx, true)
 }
 
-// Prune deletes the backups that are past their retention, expired secrets, and the leftovers of failed runs. If the
-// cluster knows of no undamaged backup, all backups are kept. With dry, nothing is deleted.
+// verifyNewest reads the newest backup, in place of a cluster that could be asked about damage. It returns its number
+// if it is intact, and otherwise the reason. Both are zero if there is no backup.
+func (s *Source) verifyNewest(ctx context.Context) (intact uint64, damage error) {
+	l, err := s.Series.Backup(ctx, 0, s.Expect)
+	if errors.Is(err, backup.ErrNoBackup) {
+		return 0, nil
+	} else if err != nil {
+		return 0, err
+	}
+	v, err := s.Verify(ctx, l, false)
+	if err == nil {
+		err = v.Backups[0].State
+	}
+	if err != nil {
+		return 0, fmt.Errorf("backup %d has not passed its verification, so all older backups were kept: %w", l.Number,
+			err)
+	}
+	return l.Number, nil
+}
+
+// Prune deletes the backups that are past their retention, expired secrets, the leftovers of failed runs, and the
+// backups of recorded predecessors. If the newest backup is damaged, all are kept. With dry, nothing is deleted.
 func (s *Source) Prune(ctx context.Context, keep backup.Retention, dry bool) (*Pruning, error) {
+	var verified uint64
+	var damage error
+	if !s.Asked { // This takes long, and the listing that follows must be recent.
+		verified, damage = s.verifyNewest(ctx)
+	}
 	cluster, err := s.preparePrune(ctx)
 	if err != nil {
 		return nil, err
@@ -47,10 +75,19 @@ func (s *Source) Prune(ctx context.Context, keep backup.Retention, dry bool) (*P
 	if _, err := s.Series.Backup(ctx, 0, s.Expect); errors.Is(err, backup.ErrOlder) {
 		return nil, err
 	}
-	var damage error
+	if cluster != nil {
+		verified = findVerified(cluster)
+	}
 	if newestDamaged(cluster) {
-		keep = backup.Retention{Keep: math.MaxInt64}
 		damage = fmt.Errorf("backup %d is %w, so all older backups were kept", cluster.Newest.Number, backup.ErrDamaged)
+	}
+	if damage != nil {
+		keep = backup.Retention{Keep: math.MaxInt64}
+	}
+	var earlier predecessors
+	newer, isReplaced := s.Series.NewerSigner()
+	if isReplaced = isReplaced && cluster == nil; !isReplaced { // This comes first, while the verified backup exists.
+		earlier = s.removePredecessors(ctx, verified, dry)
 	}
 	pruned, err := s.Series.Prune(ctx, keep, time.Now(), dry)
 	noBackup := errors.Is(err, backup.ErrNoBackup)
@@ -67,13 +104,56 @@ func (s *Source) Prune(ctx context.Context, keep backup.Retention, dry bool) (*P
 		return nil, err
 	}
 	pruned.Add(left.Removed)
+	pruned.Add(earlier.pruned.Removed)
+	pruned.Backups += earlier.pruned.Backups
 	former, err := s.Series.FormerSecrets(ctx)
-	if newer, found := s.Series.NewerSigner(); found && cluster == nil {
+	if isReplaced {
 		s.Warn(fmt.Sprintf("warning: signer %s has newer backups, which were not pruned. If the cluster was "+
 			"restored, run this command with the new signer", newer.Signer))
-		former = slices.DeleteFunc(former, func(signer backup.Signer) bool { return signer == newer.Signer })
 	}
-	return &Pruning{pruned, left, former, cmp.Or(err, notPruned(pruned.Removed), damage)}, nil
+	former = slices.DeleteFunc(former, func(signer backup.Signer) bool {
+		return isReplaced && signer == newer.Signer || slices.Contains(earlier.signers, signer)
+	})
+	incomplete := cmp.Or(err, notPruned(pruned.Removed), damage, earlier.failure)
+	return &Pruning{pruned, left, former, earlier.waiting, incomplete}, nil
+}
+
+// predecessors is what a prune has done about the signers that "sealmq backup finish" has recorded.
+type predecessors struct {
+	signers []backup.Signer
+	waiting []backup.Predecessor
+	pruned  backup.Pruned
+	failure error
+}
+
+// removePredecessors deletes the backups of the predecessors that are due. verified is as in [backup.Former].
+func (s *Source) removePredecessors(ctx context.Context, verified uint64, dry bool) (result predecessors) {
+	var all []backup.Predecessor
+	all, result.failure = s.Series.ListPredecessors(ctx)
+	for _, p := range all {
+		result.signers = append(result.signers, p.Signer)
+		if time.Now().Before(p.KeptUntil) {
+			result.waiting = append(result.waiting, p)
+			continue
+		}
+		pruned, err := s.Series.RemoveFormer(ctx, backup.Former{Signer: p.Signer, Verified: verified}, time.Now(), dry)
+		if refusal, refused := errors.AsType[backup.FormerRefusal](err); refused {
+			err = &fail.Error{Exit: fail.ExitPartial, Code: "not_pruned",
+				Message: fmt.Sprintf("the backups of the former signer %s were kept: %s", p.Signer, refusal)}
+		}
+		result.pruned.Add(pruned.Removed)
+		result.pruned.Backups += pruned.Backups
+		result.failure = cmp.Or(result.failure, err)
+	}
+	return result
+}
+
+// findVerified returns the newest backup that a cluster knows to be verified and undamaged since, or 0.
+func findVerified(cluster *admin.Backups) uint64 {
+	if cluster.Damage.Objects > 0 || cluster.Damage.Backup >= cluster.Verified.Number {
+		return 0
+	}
+	return cluster.Verified.Number
 }
 
 // RemoveFormerSigner deletes the backups and secrets of a cluster that the running one has replaced. typed is that
@@ -91,10 +171,7 @@ func (s *Source) RemoveFormerSigner(ctx context.Context, typed string, rehearsal
 		return nil, fail.Usage("--former-signer must get the current signer from the running cluster: omit --signer " +
 			"and --kit")
 	}
-	former := backup.Former{Signer: signer, Rehearsal: rehearsal, Verified: cluster.Verified.Number}
-	if cluster.Damage.Objects > 0 || cluster.Damage.Backup >= former.Verified {
-		former.Verified = 0
-	}
+	former := backup.Former{Signer: signer, Rehearsal: rehearsal, Verified: findVerified(cluster)}
 	pruned, err := s.Series.RemoveFormer(ctx, former, time.Now(), dry)
 	refusal, refused := errors.AsType[backup.FormerRefusal](err)
 	switch {

@@ -14,6 +14,7 @@ import (
 	"github.com/sealmq/sealmq/internal/human"
 	"github.com/sealmq/sealmq/internal/nodeerr"
 	"github.com/sealmq/sealmq/internal/org"
+	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
@@ -119,7 +120,8 @@ func (j *Job) writeTree(ctx context.Context, o rebuild.RestoreOptions, onePass b
 	var waiting int
 	o.Finish = func(got *noderestore.Restored) (err error) {
 		removed, waiting, err = reconcileRegisters(&o, got)
-		return cmp.Or(err, writeWebKey(tree.CADir(o.Dir), j.held.webKey))
+		return cmp.Or(err, writeWebKey(tree.CADir(o.Dir), j.held.webKey),
+			durable.Replace(tree.FormerSignerFile(o.Dir), []byte(b.Series.Signer.String()+"\n")))
 	}
 	if !onePass {
 		o.Check = func() error { return b.Check(ctx) }

@@ -10,6 +10,7 @@
 //	DIR/bundles/n1.bundle     all that the host of a node needs
 //	DIR/node.env, node.allow  the settings that all bundles share
 //	DIR/start-permit          exists until the cluster has started
+//	DIR/former-signer         the signer of the backup that the cluster was restored from
 //	DIR/finish.lock           locked while "sealmq backup finish" changes something
 //	DIR/jobs-elsewhere        the jobs that it leaves on other machines
 //	DIR/id/NAME/              one identity
@@ -31,6 +32,9 @@ import (
 
 // CADir returns the directory that contains a tree's CAs.
 func CADir(dir string) string { return filepath.Join(dir, "ca") }
+
+// FormerSignerFile returns the path of the file in which a restore names the signer of its backup.
+func FormerSignerFile(dir string) string { return filepath.Join(dir, "former-signer") }
 
 // FinishLock returns the path of the file that a run of "sealmq backup finish" locks.
 func FinishLock(dir string) string { return filepath.Join(dir, "finish.lock") }

@@ -53,7 +53,7 @@ func TestPreviousReleaseUsesBackupsWithAllowLists(t *testing.T) {
 	restored.commands("backup open --yes", "exit-code backup finish --not-rehearsal --yes --to "+v.dir+"/backups")
 	v.signer = field(restored.command("backup status")[0], "signer")
 	restored.Close()
-	if records, _ := filepath.Glob(v.dir + "/backups/*/" + v.signer + "/former"); len(records) != 1 {
+	if records, _ := filepath.Glob(v.dir + "/backups/*/" + v.signer + "/former-signer"); len(records) != 1 {
 		t.Fatal("backup finish has not recorded the former signer")
 	}
 	use(v)

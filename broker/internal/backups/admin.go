@@ -65,8 +65,8 @@ func (b *Service) Status() Status {
 	return s
 }
 
-// footprintTimeout limits [Service.Footprint], because a status waits for it.
-const footprintTimeout = 3 * time.Second
+// statusTimeout limits a look at the destination for which a status waits.
+const statusTimeout = 3 * time.Second
 
 // Footprint reads the footprint of the newest backup at the destination.
 func (b *Service) Footprint(ctx context.Context) (backup.Footprint, error) {
@@ -79,7 +79,7 @@ func (b *Service) Footprint(ctx context.Context) (backup.Footprint, error) {
 		return backup.Footprint{}, err
 	}
 	defer store.Close()
-	ctx, cancel := context.WithTimeout(ctx, footprintTimeout)
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	return backup.ReadFootprint(ctx, store, b.o.Cluster, backup.SignerOf(row.Secret), row.Newest.Number)
 }

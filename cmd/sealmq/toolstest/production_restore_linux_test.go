@@ -20,11 +20,11 @@ func (s site) restoreCluster() {
 	}
 	s.shell(`mv /mnt/ca/mnt/home /mnt/safe; for host in ca 10.0.0.1 10.0.0.3; do new-host $host; done
 		cp -p /mnt/safe/* /mnt/ca/mnt/home`)
-	if n := countCommands(s.Find(commands, `(?s)(sealmq backup finish.*)sealmq backup prune`)); n > 4 {
+	if n := countCommands(s.Find(commands, `(?s)(sealmq backup finish.*?/cluster/context.toml\n)`)); n > 4 {
 		s.Errorf("steps 5 to 7 have %d commands", n)
 	}
 	s.run("ca", "set -x; export $(cat verify.env); CODE=\n"+
-		s.Find(commands, `(?s)(sealmq backup restore.*?)sealmq backup prune`)+
+		s.Find(commands, `(?s)(sealmq backup restore.*?/cluster/context.toml\n)`)+
 		"sealmq --context billing.creds recv billing.orders", `(?sm)^the restore is finished.*^order 18`)
 	s.checkInstalled("10.0.0.1")
 	s.checkInstalled("10.0.0.2")
@@ -57,9 +57,9 @@ func (s site) restoreAgain() {
 
 	// A busy machine may kill the command late, so each pattern also matches the later lines.
 	lines := []string{
-		"step: backups", "Deleting is allowed", "step: revocations", "step: names", "step: certificates", "step: kit",
-		"The old kit is kept", "step: data", "step: job verify", "step: job prune", "the job prunes", "step: job renew",
-		"step: doctor",
+		"step: backups", "Deleting is allowed", "step: former", "step: revocations", "step: names",
+		"step: certificates", "step: kit", "The old kit is kept", "step: data", "step: job verify", "step: job prune",
+		"the job prunes", "step: job renew", "step: doctor",
 	}
 	for i := range lines {
 		s.run("ca", session+killAt+"killAt '"+strings.Join(lines[i:], "|")+"' "+finish+`

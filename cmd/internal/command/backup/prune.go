@@ -10,6 +10,7 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/cmd/internal/clidoc"
 	"github.com/sealmq/sealmq/internal/backup"
+	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/parse"
 	"github.com/sealmq/sealmq/manage/restore"
@@ -22,14 +23,16 @@ can restore. It deletes:
   - backups that are older than --keep, except for the two newest
   - with --thin, all but one backup per TIME among those that are older than a day
   - objects that no backup needs, including the leftovers of failed backups
+  - the backups from before a restore, 6 days after "sealmq backup finish"
 
 Run it daily with credentials that have delete permission. The nodes' credentials do not
-need that permission. It is safe to run during a backup.
+need that permission. It is safe to run during a backup. With --signer or --kit, it
+cannot ask the cluster about damage, so it first verifies the newest backup.
 
 Files under an object lock are kept and counted. The exit code is 9 if any other file
 cannot be deleted, or if hidden object versions cannot be listed.
 
-After a restore, --former-signer deletes the backups and secrets of the lost cluster.
+--former-signer deletes the backups and secrets of another signer of the cluster at once.
 The current signer must have a verified backup, and the former signer must have written
 nothing for 48 hours. Afterwards, no mailbox can be recovered from those backups. Their
 ledger is kept, because restores apply it. If the former signer belonged to a restore
@@ -98,7 +101,11 @@ func (p *pruner) prune(ctx context.Context, o *restore.Source, keep backup.Reten
 	for _, signer := range result.FormerSigners {
 		d.FormerSigners = append(d.FormerSigners, signer.String())
 	}
-	return cmp.Or(p.Out.Document(d), result.Incomplete)
+	err = p.Out.Document(d)
+	for _, former := range result.Waiting {
+		p.Out.Say("the backups of the former signer %s are kept until %s", former.Signer, api.Time(former.KeptUntil))
+	}
+	return cmp.Or(err, result.Incomplete)
 }
 
 // removeFormer deletes the backups of the signer in --former-signer, and prints the result.

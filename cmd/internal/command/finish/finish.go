@@ -26,6 +26,7 @@ const help = `Does what remains after "sealmq backup open". Run it as root on th
 context that the restore wrote. Without --yes, it only prints its plan. The steps are:
 
   backups       sets the destination and the schedule, and creates a backup
+  former        lets prune delete the former cluster's backups after six days
   revocations   blocks the former admin, and the former verify and report jobs
   names         adopts the signed names and titles that the kit lacked
   certificates  fetches the certificates that the kit lacked, and renews what is due
