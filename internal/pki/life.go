@@ -36,6 +36,9 @@ func renewFrom(c *x509.Certificate, ahead time.Duration) time.Time {
 	return c.NotAfter.Add(-min(ahead, c.NotAfter.Sub(c.NotBefore)/3))
 }
 
+// IsTemporary reports whether a client's certificate with a lifetime is meant to expire.
+func IsTemporary(lifetime time.Duration) bool { return lifetime < LeafLifetime-time.Hour }
+
 // Life describes the certificate.
 func (c *Certificate) Life() Life { return lifeOf(c.parsed) }
 

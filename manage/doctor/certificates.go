@@ -5,13 +5,21 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/wire"
 )
 
-// checkCertificateDates reports a certificate that is not valid yet, is due for renewal, or has expired.
-func (d *diagnosis) checkCertificateDates(subject string, c wire.CertificateInfo) {
+// checkCertificateDates reports a certificate that is not valid yet, is due for renewal, or has expired. isLasting
+// says that it is not meant to expire.
+func (d *diagnosis) checkCertificateDates(subject string, c wire.CertificateInfo, isLasting bool) {
+	escalate := func(k Kind) Kind {
+		if !isLasting {
+			return k
+		}
+		return k.escalate(time.UnixMilli(c.UntilMillis), d.Now)
+	}
 	const there = "on the host with the CA keys: "
 	switch now, until := d.Now.UnixMilli(), formatTime(c.UntilMillis); {
 	case now < c.FromMillis:
@@ -24,13 +32,13 @@ func (d *diagnosis) checkCertificateDates(subject string, c wire.CertificateInfo
 		d.add(authorityEnded, subject, "the %s CA expired at %s", c.Kind, until).
 			advise(there + "sealmq authority new; then switch, renew --offline, finish --offline, and copy the files")
 	case c.Authority:
-		d.add(authorityEndsSoon, subject, "the %s CA expires at %s", c.Kind, until).
+		d.add(escalate(authorityEndsSoon), subject, "the %s CA expires at %s", c.Kind, until).
 			advise(there + "sealmq authority new")
 	case now > c.UntilMillis:
 		d.add(certificateEnded, subject, "the %s certificate expired at %s", c.Kind, until).
 			advise(there + "sealmq renew. If the cluster has no quorum, add --offline and copy the files")
 	default:
-		d.add(certificateEndsSoon, subject, "the %s certificate expires at %s, in %s", c.Kind, until,
+		d.add(escalate(certificateEndsSoon), subject, "the %s certificate expires at %s, in %s", c.Kind, until,
 			formatSpan(c.UntilMillis-now)).advise(there + "sealmq renew")
 	}
 }
@@ -76,6 +84,8 @@ func (d *diagnosis) checkClientCertificates() {
 			kind, renew = temporaryEndsSoon, "sealmq renew "+c.Principal
 		} else if c.UntilMillis < d.Now.UnixMilli() {
 			kind, ends = clientEnded, "ended"
+		} else {
+			kind = kind.escalate(time.UnixMilli(c.UntilMillis), d.Now)
 		}
 		if c.Due > 1 {
 			more = fmt.Sprintf("; %s certificates in total are due for renewal", formatCount(c.Due))
@@ -104,10 +114,10 @@ func (d *diagnosis) checkNodeCertificates() {
 		}
 		for _, c := range n.Info.Certificates {
 			if !c.Authority {
-				d.checkCertificateDates(n.Node, c)
+				d.checkCertificateDates(n.Node, c, true)
 				d.checkSignerTrusted(n.Node, c)
 			} else if !slices.Contains(authorities[c.Kind], c) {
-				d.checkCertificateDates(c.Kind, c)
+				d.checkCertificateDates(c.Kind, c, true)
 				authorities[c.Kind] = append(authorities[c.Kind], c)
 			}
 		}

@@ -133,16 +133,18 @@ func (d *diagnosis) describeSetup(f *Finding, mailbox string) {
 	}
 }
 
+// ownSubject is the subject of the findings about the name of the service that runs the diagnosis.
+const ownSubject = "this service"
+
 // checkOwnName reports that receivers refuse this service's signed name, or soon will.
 func (all *findings) checkOwnName(n OwnName) {
-	const subject = "this service"
 	if n.Refused != nil {
-		f := all.add(namesUnsigned, subject, "")
+		f := all.add(namesUnsigned, ownSubject, "")
 		f.describeRefusal(n.Refused, renewStatements)
 		f.Evidence = "receivers refuse its messages: " + f.Evidence
 	} else if !n.Ends.IsZero() {
-		all.add(statementsEnding, subject, "receivers refuse its messages from %s on", formatTime(n.Ends.UnixMilli())).
-			advise(renewStatements)
+		all.add(statementsEnding, ownSubject, "receivers refuse its messages from %s on",
+			formatTime(n.Ends.UnixMilli())).advise(renewStatements)
 	}
 }
 

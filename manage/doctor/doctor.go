@@ -21,6 +21,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/human"
+	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
 )
 
@@ -40,6 +41,7 @@ type Facts struct {
 	Undestroyed []string      // nodes that were forced out, and whose disks may be readable
 	Checks      []client.MailboxCheck
 	OwnName     OwnName
+	Overdue     []*org.Statement // in use, due for renewal, and not meant to expire
 
 	Security *Security // nil unless a security audit was requested
 	Web      *Web
@@ -113,6 +115,8 @@ func Diagnose(f *Facts) []Finding {
 		d.checkSignInProvider(f.Web)
 	}
 	d.checkOwnName(f.OwnName)
+	d.escalateOwnName()
+	d.checkOverdueStatements()
 	d.reportRehearsedSends()
 	d.checkMailboxes()
 	d.checkThisHost()

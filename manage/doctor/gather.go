@@ -77,6 +77,7 @@ func (f *Facts) AskCluster(ctx context.Context, c *client.Client) {
 	})
 	f.noteFailure("mailboxes", err)
 	f.rehearseSends(ctx, c)
+	f.askOverdueStatements(ctx, c)
 }
 
 // wouldNotStartAgain begins the answer of a node whose rehearsal has failed.

@@ -35,7 +35,8 @@ func (d *diagnosis) checkThisHost() {
 	}
 	for path, lives := range d.Certificates {
 		for _, life := range lives {
-			d.checkCertificateDates(path, wire.CertificateInfo(life))
+			c := wire.CertificateInfo(life)
+			d.checkCertificateDates(path, c, !isTemporary(c))
 		}
 	}
 	h := d.Host

@@ -73,7 +73,7 @@ type Certificate struct {
 // isTemporary reports whether the certificate lasts for less than a year. Early versions recorded the time of issue to
 // within an hour.
 func (c *Certificate) isTemporary() bool {
-	return c.UntilMillis-c.IssuedMillis < (pki.LeafLifetime - time.Hour).Milliseconds()
+	return pki.IsTemporary(time.Duration(c.UntilMillis-c.IssuedMillis) * time.Millisecond)
 }
 
 // EnqueueIfNew queues a client's certificate for storage in the control group, unless the cluster has it already or it

@@ -30,6 +30,10 @@ func testExpiringNameIsReported(t *testing.T) {
 	time.Sleep(61 * time.Second)
 	p.Finds("signed_names_end_soon.*such as shop", "mailboxes_in_trouble signature_ending")
 	p.Reports("sealmq_services", "signature_ending", 1)
+	facts := doctor.NewFacts()
+	if facts.AskCluster(ctx, p.Admin); doctor.Diagnose(facts)[0].Severity != doctor.Problem {
+		t.Errorf("the last days of a name are no problem: %+v", doctor.Diagnose(facts))
+	}
 	p.Reports("sealmq_mailboxes", "signature_ending", 1)
 	if own := Try(doctor.CheckOwnName(ctx, shop)).In(t); !own.Ends.Equal(name.Until) {
 		t.Errorf("the service finds %+v", own)
