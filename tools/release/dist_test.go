@@ -68,7 +68,10 @@ func TestDistDeb(t *testing.T) {
 		[ ! -L $enabled ]
 		[ "$(stat -c %g:%a etc/sealmq-verify)" = "$(grep ^sealmq-verify: etc/group | cut -d: -f3):750" ]
 		timers=etc/systemd/system/timers.target.wants
-		[ ! -e $timers ]
+		[ "$(ls $timers)" = sealmq-renew.timer ]
+		systemctl --root="$PWD" disable sealmq-renew.timer
+		here -i "$1"
+		[ ! -L $timers/sealmq-renew.timer ]
 		for job in verify prune renew report; do
 			[ -s usr/lib/systemd/system/sealmq-$job.service ]
 			systemctl --root="$PWD" enable sealmq-$job.timer

@@ -68,7 +68,8 @@ func TestInstallFromAnArchive(t *testing.T) {
 	must(t, unpacked.readDocuments())
 	must(t, unpacked.write(dir, date))
 	block := strings.NewReplacer(" /", ` "$1"/`, "systemd-sysusers", `systemd-sysusers --root="$1"`,
-		"systemd-tmpfiles", `systemd-tmpfiles --root="$1"`).Replace(readInstallBlock(t, "Install from an archive"))
+		"systemd-tmpfiles", `systemd-tmpfiles --root="$1"`,
+		"systemctl enable --now", `systemctl --root="$1" enable`).Replace(readInstallBlock(t, "Install from an archive"))
 	shell(t, dir, `mkdir -p "$1/usr/bin" "$1/etc/systemd/system"
 		`+block+`
 		cd "$1"
@@ -76,5 +77,6 @@ func TestInstallFromAnArchive(t *testing.T) {
 		usr/bin/sealmq-web
 		user=$(grep ^sealmq: etc/passwd | cut -d: -f3)
 		for dir in etc/sealmq var/lib/sealmq; do [ "$(stat -c %u:%a $dir)" = "$user:700" ]; done
-		systemctl --root="$1" enable sealmq sealmq-web sealmq-renew.timer`, t.TempDir())
+		[ -L etc/systemd/system/timers.target.wants/sealmq-renew.timer ]
+		systemctl --root="$1" enable sealmq sealmq-web`, t.TempDir())
 }

@@ -10,5 +10,6 @@ remove | 0) # dpkg, rpm
 		systemctl stop $units || true
 	fi
 	systemctl ${DPKG_ROOT:+"--root=$DPKG_ROOT"} disable $units || true
+	rm -f "$DPKG_ROOT/var/lib/sealmq-renew.enabled"
 	;;
 esac

@@ -35,10 +35,11 @@ func TestProductionPage(t *testing.T) {
 	}
 	s := newSite(t)
 	commands := s.readCommands("deploy.md")
-	if n := countCommands(commands); n > 25 {
+	if n := countCommands(commands); n > 21 { // One of the 20 has a command substitution.
 		t.Errorf("the page has %d commands", n)
 	}
-	s.run("ca", "set -x\n"+commands, `(?m)^order 17`)
+	s.run("ca", "set -x\n"+commands, `(?sm)^sealmq-renew.timer renews.*^order 17`)
+	s.run("ca", "systemctl start sealmq-renew", `node/n3 .* kept`)
 
 	s.run("ca", onCA+"sealmq backup status", `newest verified +\d,`)
 	s.run("ca", "echo /etc/systemd/system/timers.target.wants/*", `prune.timer .*renew.timer .*verify.timer`)

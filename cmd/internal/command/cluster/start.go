@@ -1,7 +1,10 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -9,6 +12,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
+	"github.com/sealmq/sealmq/cmd/internal/install"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
@@ -22,7 +26,9 @@ It starts nodes only if all of them answer, and all have empty disks. A node tha
 its disk later can therefore only copy the data of the others, and cannot vote twice.
 It also uses up the file start-permit, which "sealmq init" has written beside its context.
 Without that file it starts no cluster, even if all nodes that it knows have lost their
-disks. A permit that has moved, or is over 7 days old, may be a copy and needs --never-ran.`
+disks. A permit that has moved, or is over 7 days old, may be a copy and needs --never-ran.
+
+The command also says whether the packaged timer on this machine renews the certificates.`
 
 // runningHint is for a cluster that has a running node, and does not work.
 const runningHint = "the cluster has been started: see sealmq doctor. If it is new, and has no quorum because only " +
@@ -48,15 +54,32 @@ func newClusterStart(a *cli.App) *cobra.Command {
 			if err := awaitHealth(cmd.Context(), a, hasQuorum); err != nil {
 				return fail.Advise(err, runningHint)
 			}
+			reportRenewal(cmd.Context(), a, file)
 			return a.Out.Document(api.DoneOf("already started", file.Name))
 		}
 		isOK := func(health string) bool { return health == admin.HealthOK }
 		if err := awaitHealth(cmd.Context(), a, isOK); err != nil {
 			return fail.Advise(err, "the nodes were started. To see what they wait for, run: sealmq doctor")
 		}
+		reportRenewal(cmd.Context(), a, file)
 		return a.Out.Document(api.DoneOf("started", file.Name))
 	}
 	return c
+}
+
+// reportRenewal says whether this machine renews the cluster's certificates by itself.
+func reportRenewal(ctx context.Context, a *cli.App, file *client.Context) {
+	caDir, err := a.CADir("")
+	if err == nil {
+		err = install.CheckRenewal(ctx, caDir, slices.Collect(maps.Values(file.Nodes)))
+	}
+	if err == nil {
+		a.Out.Say("sealmq-renew.timer renews the certificates and the signed names daily")
+		return
+	}
+	p := fail.Explain(err)
+	a.Out.Line("warning: nothing here renews the certificates, which expire in a year: " + p.Message + "\n  " +
+		cmp.Or(p.Hint, "run sealmq renew daily where the CAs are"))
 }
 
 func startNodes(ctx context.Context, a *cli.App, file *client.Context, neverRan bool) (started bool, err error) {
