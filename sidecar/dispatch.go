@@ -67,16 +67,20 @@ func (d *dispatcher) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// probe serves [Config.ProbeListen]. That port may be open to the network, so its answers give no reason.
+// probe serves [Config.ProbeListen]. That port may be open to the network, so its probes give no reason. No metric
+// has a name in it.
 func (s *Sidecar) probe(w http.ResponseWriter, r *http.Request) {
 	status := http.StatusOK
 	switch {
 	case r.Header["Origin"] != nil:
 		status = http.StatusForbidden
-	case r.URL.Path != "/livez" && r.URL.Path != "/readyz":
+	case r.URL.Path != "/livez" && r.URL.Path != "/readyz" && r.URL.Path != "/metrics":
 		status = http.StatusNotFound
 	case r.Method != http.MethodGet && r.Method != http.MethodHead:
 		status = http.StatusMethodNotAllowed
+	case r.URL.Path == "/metrics":
+		s.metrics.ServeHTTP(w, r)
+		return
 	case r.URL.Path == "/readyz" && s.backend.Ready() != nil:
 		status = http.StatusServiceUnavailable
 	}

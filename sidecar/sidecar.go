@@ -59,7 +59,7 @@ type Config struct {
 	Socket          string       // the path of a Unix socket, in a private directory; replaces Listen
 	TLSCert, TLSKey string
 	Ingress         ingress.Policy // of Listen
-	ProbeListen     string         // an address that serves nothing but the probes, without TLS; may be empty
+	ProbeListen     string         // an address that serves only the probes and metrics, without TLS; may be empty
 	ProbeAllow      ingress.Ranges
 
 	SQSPrefix string

@@ -268,11 +268,13 @@ func TestProbePortServesNothingElse(t *testing.T) {
 	b := newBench(t, func(c *sidecar.Config) { c.ProbeListen = "127.0.0.1:0" })
 	probe := func(method, path string) int {
 		r, _ := http.NewRequest(method, b.ProbeURL()+path, nil)
-		r.Header.Set("Authorization", "Bearer "+b.Token)
+		if method == "POST" {
+			r.Header.Set("Authorization", "Bearer "+b.Token)
+		}
 		answer, err := new(http.Transport).RoundTrip(r)
 		b.ok(err)
-		if answer.Body.Close(); answer.ContentLength != 0 {
-			t.Errorf("%s has a body", path)
+		if answer.Body.Close(); (answer.ContentLength != 0) != (path == "/metrics") {
+			t.Errorf("%s has a body of %d bytes", path, answer.ContentLength)
 		}
 		return answer.StatusCode
 	}
@@ -280,7 +282,7 @@ func TestProbePortServesNothingElse(t *testing.T) {
 	b.Backend().Drain()
 	got := fmt.Sprint(probe("GET", "/livez"), probe("GET", "/readyz"), probe("GET", "/metrics"),
 		probe("POST", messages))
-	if got != "200 503 404 404" {
+	if got != "200 503 200 404" {
 		t.Error(got)
 	}
 }

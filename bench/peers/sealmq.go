@@ -53,7 +53,7 @@ func deploySealMQ(ctx context.Context, s *servers, initFlags []string) (bench.Ta
 	}
 	s.version = build.Version
 	names := []string{"n1", "n2", "n3"}
-	create := append([]string{"init", "--out", "cluster", "--operator-listener"}, initFlags...)
+	create := append([]string{"init", "--out", "cluster"}, initFlags...)
 	var listen, serve []string
 	for _, name := range names {
 		m, err := local.FreeMember(name)

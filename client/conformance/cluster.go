@@ -65,7 +65,8 @@ func (c *cluster) start(ctx context.Context, flags string, commands ...string) (
 	}
 	c.Tree = filepath.Join(c.dir, "c")
 	return c.doAll(ctx, append([]string{
-		"init --out c --nodes 1 --groups 2 --classical-clients --port " + strconv.Itoa(c.port) + " " + flags,
+		"init --out c --nodes 1 --groups 2 --classical-clients --operator-listener=false --port " +
+			strconv.Itoa(c.port) + " " + flags,
 		"start n1", "grant add * manage,send >", "org withdraw * >",
 	}, commands...)...)
 }

@@ -35,7 +35,7 @@ func (c *cluster) restore(ctx context.Context) error {
 	}
 	c.KillNodes()
 	err = c.doAll(ctx, fmt.Sprintf("backup restore --from %s --signer %s --expect 0 --key a.key --ca c/ca --out r "+
-		"--nodes 1 --port %d", c.backupDir(), status.Signer, c.port))
+		"--nodes 1 --operator-listener=false --port %d", c.backupDir(), status.Signer, c.port))
 	if err != nil {
 		return err
 	}

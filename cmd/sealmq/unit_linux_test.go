@@ -60,9 +60,10 @@ func TestUnitAfterRefusals(t *testing.T) {
 	h.OK(err)
 	defer taken.Close()
 	listen := "listen = " + strconv.Quote(taken.Addr().String())
-	h.Edit(`listen = ""`, listen)
+	former := h.Find(h.Read(h.Config), `\[operator\]\n(listen = .*)`)
+	h.Edit(former, listen)
 	h.Refuses(fail.ExitFailure, true, "is in use by another program")
-	h.Edit(listen, `listen = ""`)
+	h.Edit(listen, former)
 
 	h.ComesUp()
 	second := *h

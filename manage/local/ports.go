@@ -19,9 +19,10 @@ import (
 // The ports of nodes on one machine. BasePort is the default client port of n1. The client ports of further nodes
 // follow in steps of portStep, and each node's peer port is peerOffset above its client port.
 const (
-	BasePort   = 7420
-	portStep   = 10
-	peerOffset = 1
+	BasePort       = 7420
+	portStep       = 10
+	peerOffset     = 1
+	operatorOffset = 2
 )
 
 // chooseAddresses returns the client address of each node. Its peer port is peerOffset above its client port.
@@ -96,8 +97,8 @@ type portRange struct {
 	claim net.PacketConn // held for as long as the process lives
 }
 
-// findFreePorts returns a client port for each node that is free now, as is its peer port. It cycles through the range
-// of this process, so that a new cluster does not take the port of a node that is down.
+// findFreePorts returns a client port for each node that is free now, as are its other ports. It cycles through the
+// range of this process, so that a new cluster does not take the port of a node that is down.
 func findFreePorts(nodes int) ([]int, error) {
 	own := ownPorts()
 	var ports []int
@@ -107,7 +108,10 @@ func findFreePorts(nodes int) ([]int, error) {
 		}
 		port := own.first + int(own.next.Add(1))%(partSize/freeStep)*freeStep
 		taken := slices.Contains(ports, port)
-		if !taken && checkFree(loopback(port), "", "") == nil && checkFree(loopback(port+peerOffset), "", "") == nil {
+		for _, offset := range []int{0, peerOffset, operatorOffset} {
+			taken = taken || checkFree(loopback(port+offset), "", "") != nil
+		}
+		if !taken {
 			ports = append(ports, port)
 		}
 	}

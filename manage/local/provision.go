@@ -146,6 +146,9 @@ func (o *Options) ApplyDefaults() (err error) {
 		if o.Members, err = newLocalMembers(o.Nodes, o.Port); err != nil {
 			return err
 		}
+		if err := o.checkOperatorPorts(); err != nil {
+			return err
+		}
 		if o.Nodes == 1 {
 			o.RaftTimeout = cmp.Or(o.RaftTimeout, timeoutAlone)
 		}
@@ -158,10 +161,24 @@ func (o *Options) ApplyDefaults() (err error) {
 		address := operatorAddress(m.Client, nil)
 		isTaken := func(other broker.Member) bool { return other.Client == address }
 		if o.OperatorListener && slices.ContainsFunc(o.Members, isTaken) {
-			return &OptionError{"operator-listener", true, m.Node + " would need another node's address " + address}
+			return &OptionError{"operator-listener", true, m.Node + " would need another node's address " + address +
+				"; choose other ports, or add --operator-listener=false"}
 		}
 	}
 	return CheckGroups(o.Groups)
+}
+
+// checkOperatorPorts returns an error unless the nodes on this machine can open their operator listeners.
+func (o *Options) checkOperatorPorts() error {
+	if !o.OperatorListener {
+		return nil
+	}
+	for _, m := range o.Members {
+		if err := checkFree(operatorAddress(m.Client, nil), "operator", m.Node); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // CheckNodes returns an [OptionError] unless a cluster on one machine can have n nodes.

@@ -97,7 +97,7 @@ func operatorPort(client string, settings map[string]string) string {
 		n, _ := strconv.Atoi(text) // 0 means that there is none
 		return n
 	}
-	offset := 2
+	offset := operatorOffset
 	if from, to := port(settings["client.listen"]), port(settings["operator.listen"]); from > 0 && to > 0 {
 		offset = to - from
 	}

@@ -57,7 +57,7 @@ func (c *cluster) restoreToOneNode(source string) (restored *cluster, report any
 		must(c.t, err)
 		address = m.Client
 	}
-	line := "backup restore --yes --operator-listener --member n1=" + address + " --out " + out + source
+	line := "backup restore --yes --member n1=" + address + " --out " + out + source
 	if strings.Contains(source, "--omit") {
 		line = c.confirmOmissions(line)
 	}

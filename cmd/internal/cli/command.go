@@ -172,7 +172,7 @@ func (o *TreeFlags) Add(c *cobra.Command) {
 		"client port of the first node, +10 for each further node; 0 picks free ports")
 	c.Flags().StringArrayVar(&o.members, "member", nil,
 		"`NAME=HOST:PORT` of a node on its own host; repeat it for each node")
-	c.Flags().BoolVar(&o.OperatorListener, "operator-listener", false,
+	c.Flags().BoolVar(&o.OperatorListener, "operator-listener", true,
 		"serve metrics and health probes, two ports above each node's client port")
 }
 

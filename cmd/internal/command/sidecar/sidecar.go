@@ -101,7 +101,7 @@ func NewCommand(a *cli.App) *cobra.Command {
 	flags.Var(rangesFlag{&cfg.ProbeAllow}, "probe-allow",
 		"accept connections to --probe-listen only from these `RANGES`")
 	flags.StringVar(&cfg.ProbeListen, "probe-listen", "",
-		"also serve /livez and /readyz, and nothing else, on this `ADDRESS` without TLS")
+		"also serve /livez, /readyz and /metrics on this `ADDRESS`, without TLS or token")
 	flags.StringVar(&cfg.SQSPrefix, "sqs-prefix", "", "put `PREFIX` before SQS queue names that have no dot")
 	flags.StringArrayVar(&cfg.SQSMap, "sqs-map", nil,
 		"give some SQS queues another prefix, as `NAME=PREFIX`; NAME may end in *; can be repeated")
