@@ -9,6 +9,7 @@
 #     VAULT_ADDR            the URL of Vault
 #     VAULT_TOKEN_FILE      a file with a token that may read MOUNT/keys/NAME and update MOUNT/sign/NAME
 #     VAULT_TRANSIT_MOUNT   optional: the engine's mount path (default "transit")
+#     VAULT_NAMESPACE       optional: the namespace of the token and the engine
 #     VAULT_CACERT          optional: the CA that signed Vault's certificate
 #
 # It always uses the first version of a key, because a later version is another key, which no certificate names. To
@@ -39,6 +40,7 @@ send() {
 	shift
 	answer=$(
 		curl -q --silent --show-error --max-time 9 ${VAULT_CACERT:+--cacert "$VAULT_CACERT"} \
+			${VAULT_NAMESPACE:+--header "X-Vault-Namespace: $VAULT_NAMESPACE"} \
 			--header @/dev/fd/3 --write-out '%{http_code}' "$@" "${VAULT_ADDR%/}/v1/$path" 3<<EOF
 X-Vault-Token: $token
 EOF

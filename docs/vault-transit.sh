@@ -10,13 +10,14 @@
 #     VAULT_TOKEN_FILE      a file with a token that may update MOUNT/encrypt/KEY and MOUNT/decrypt/KEY
 #     VAULT_TRANSIT_KEY     the name of the key
 #     VAULT_TRANSIT_MOUNT   optional: the engine's mount path (default "transit")
+#     VAULT_NAMESPACE       optional: the namespace of the token and the engine
 #     VAULT_CACERT          optional: the CA that signed Vault's certificate
 #
-# A node calls Vault only when it starts or rotates its root key, so its token can expire unnoticed. Give it a periodic
-# token, and run the following command daily with the same variables. It fails if the key does not work, or if the token
-# expires within two days even after the renewal:
+# A node never renews its token. Give it a periodic token, and run the following command daily with the same variables.
+# It fails if the node could not start with its stored key, or if the token expires within two days even after the
+# renewal. CONFIG is the node's configuration, by default /etc/sealmq/config.toml.
 #
-#     vault-transit.sh renew
+#     vault-transit.sh renew [CONFIG]
 set -eu
 : "${VAULT_ADDR:?}" "${VAULT_TOKEN_FILE:?}" "${VAULT_TRANSIT_KEY:?}"
 
@@ -26,6 +27,7 @@ ask() {
 	token=$(tr -d '\r\n' <"$VAULT_TOKEN_FILE")
 	answer=$(
 		curl -q --silent --show-error --max-time 15 ${VAULT_CACERT:+--cacert "$VAULT_CACERT"} \
+			${VAULT_NAMESPACE:+--header "X-Vault-Namespace: $VAULT_NAMESPACE"} \
 			--header @/dev/fd/3 --header 'Content-Type: application/json' --data-binary @- \
 			"${VAULT_ADDR%/}/v1/$1" 3<<EOF
 X-Vault-Token: $token
@@ -45,10 +47,13 @@ renew() {
 	fi
 	wrapped=$(echo dGVzdA== | wrap)
 	printf '%s\n' "$wrapped" | unwrap >/dev/null
+	# Vault may refuse the version of its key that has wrapped what the node has stored.
+	sealmq config check "$1" >/dev/null
 	echo "the token works, and expires in $((seconds / 86400)) days"
 }
 
 case ${1-} in
-wrap | unwrap | renew) "$1" ;;
-*) echo "usage: $0 wrap|unwrap|renew" >&2; exit 2 ;;
+wrap | unwrap) "$1" ;;
+renew) renew "${2:-/etc/sealmq/config.toml}" ;;
+*) echo "usage: $0 wrap|unwrap|renew [CONFIG]" >&2; exit 2 ;;
 esac

@@ -26,7 +26,10 @@ func (n *Node) Keys() *Keys { return n.keys }
 func newErasures(n *Node) (*Keys, *Erasures) {
 	o := erasure.Options{
 		Dir: n.dir, Groups: n.o.Groups, Placer: n.membership.Placer, Log: n.log, RootKeys: n.o.NextRootKey,
-		YieldToErasure: n.backups.YieldToErasure,
+		YieldToErasure: n.backups.YieldToErasure, RootSource: n.o.RootKey,
+	}
+	if n.dir.OldRoot {
+		o.RootSource = n.o.OldRootKey
 	}
 	if o.RootKeys == nil {
 		o.RootKeys = func() (root, old string, err error) { return n.o.RootKey, n.o.OldRootKey, nil }

@@ -112,6 +112,8 @@ type Placer interface {
 
 // Options is the configuration of [Keys] and of a [Service].
 type Options struct {
+	RootSource string // of the root key that has opened Dir
+
 	Dir    *datadir.Dir
 	Groups int // the number of mail groups
 	Placer Placer

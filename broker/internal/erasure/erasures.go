@@ -51,7 +51,7 @@ func New(node Node, keys *Keys, o Options) *Service {
 // Run removes erased mailboxes and destroyed keys from the disk, and finishes the rotations of data keys, until ctx
 // ends. The node's groups must have started.
 func (e *Service) Run(ctx context.Context) {
-	background.Run(ctx, e.runRounds, e.purgeDestroyedKeys, e.keys.finishRotations)
+	background.Run(ctx, e.runRounds, e.purgeDestroyedKeys, e.keys.finishRotations, e.keys.rewrapRegularly)
 }
 
 // OnErase sets a function that removes erased mailboxes from files outside the stores. It runs after their deletion,

@@ -15,6 +15,8 @@ type Keys struct {
 	o       Options
 	ringsMu sync.Mutex    // held while the rings change
 	rotated chan struct{} // has room for one signal, that there are new data keys
+	// rootSource is that of the root key in use. ringsMu guards it.
+	rootSource string
 	// lastOldRoot is what old_root_key named at the last rotation of the root key, at rootRotatedAt. ringsMu guards
 	// both.
 	lastOldRoot     string
@@ -45,7 +47,7 @@ func NewKeys(node Node, o Options) *Keys {
 		o.Log.Warn("only old_root_key decrypts the data directory; switch to root_key with: sealmq key rotate --root")
 	}
 	return &Keys{
-		node: node, o: o, rotated: make(chan struct{}, 1),
+		node: node, o: o, rotated: make(chan struct{}, 1), rootSource: o.RootSource,
 		status: KeyStatus{Root: o.Dir.Rings.RootIDs()[0], OldRoot: o.Dir.OldRoot},
 	}
 }

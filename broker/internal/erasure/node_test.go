@@ -66,7 +66,7 @@ func startFakeNode(t *testing.T) *fakeNode {
 	n.keys = NewKeys(n, o)
 	n.service = New(n, n.keys, o)
 	tasks := background.NewGroup(t.Context())
-	tasks.Go(n.service.runRounds, n.keys.finishRotations)
+	tasks.Go(n.service.runRounds, n.keys.finishRotations, n.keys.rewrapRegularly)
 	t.Cleanup(tasks.Stop)
 	return n
 }

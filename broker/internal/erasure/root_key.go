@@ -1,10 +1,12 @@
 package erasure
 
 import (
+	"context"
 	"errors"
 	"time"
 
 	"github.com/sealmq/sealmq/internal/atrest"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 )
 
 // rootRetryWindow is how long a node accepts a repeated rotation to the root key that it already uses, as happens when
@@ -37,7 +39,35 @@ func (k *Keys) RotateRoot() (err error) {
 		return err
 	}
 	k.lastOldRoot, k.rootRotatedAt = old, time.Now()
+	k.rootSource = source
 	k.updateStatus(func(s *KeyStatus) { s.Root, s.OldRoot = root.ID(), false })
 	k.o.Log.Info("rotated the root key; only the new key decrypts the data keys", "root", root.ID())
 	return nil
+}
+
+// rewrapEvery is how often a node has a key service wrap its key again. Such a service rotates its own key, and may
+// later refuse or destroy the earlier versions.
+const rewrapEvery = time.Hour
+
+// rewrapRegularly keeps the ring file under the newest key of a key service, until ctx ends.
+func (k *Keys) rewrapRegularly(ctx context.Context) {
+	for beat.Sleep(ctx, rewrapEvery) == nil {
+		if err := k.rewrap(); err != nil {
+			k.o.Log.Warn("the key service cannot wrap the root key again, so the next start may fail", "err", err)
+		}
+	}
+}
+
+// rewrap rotates the root key in use to itself, if that is a program. The ring file changes only if it then opens.
+func (k *Keys) rewrap() error {
+	k.ringsMu.Lock()
+	defer k.ringsMu.Unlock()
+	if prefix, _ := atrest.SplitSource(k.rootSource); prefix != atrest.FromProgram {
+		return nil
+	}
+	root, err := atrest.OpenRoot(k.rootSource)
+	if err != nil {
+		return err
+	}
+	return k.o.Dir.Rings.RotateRoot(root, k.o.Dir.WriteRings)
 }

@@ -67,7 +67,7 @@ func (f *fakeTransit) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_, notBase64 := base64.StdEncoding.DecodeString(in["plaintext"])
 	plaintext, known := f.plaintexts.Load(in["ciphertext"])
 	switch route := r.Method + " " + r.URL.Path; {
-	case r.Header.Get("X-Vault-Token") != "good":
+	case r.Header.Get("X-Vault-Token") != "good", r.Header.Get("X-Vault-Namespace") != "team":
 		answer(http.StatusForbidden, `{"errors":["permission denied"]}`)
 	case route == "POST /v1/auth/token/renew-self" && err == nil:
 		answer(http.StatusOK, `{"auth":{"client_token":"good","lease_duration":%d}}`, f.lease.Load())
@@ -91,7 +91,11 @@ func TestVaultExampleAgainstAFake(t *testing.T) {
 	vault := httptest.NewTLSServer(fake)
 	defer vault.Close()
 	authority := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: vault.Certificate().Raw})
+	// This stands in for "sealmq config check FILE", which has the script unwrap the stored key. Here, FILE has that.
+	programs := t.TempDir()
+	check(t, os.WriteFile(filepath.Join(programs, "sealmq"), []byte("#!/bin/sh\nsh "+path+` unwrap <"$3"`), 0o700))
 	for name, value := range map[string]string{
+		"PATH": programs + ":" + os.Getenv("PATH"), "VAULT_NAMESPACE": "team",
 		"no_proxy": "*", "VAULT_ADDR": vault.URL + "/", "VAULT_TRANSIT_KEY": "n1", "VAULT_TRANSIT_MOUNT": "",
 		"VAULT_TOKEN_FILE": fileWith(t, "good\r\n", 0o600), "VAULT_CACERT": fileWith(t, string(authority), 0o600),
 	} {
@@ -100,10 +104,12 @@ func TestVaultExampleAgainstAFake(t *testing.T) {
 	root, err := atrest.OpenRoot(atrest.FromProgram + fileWith(t, string(script), 0o700))
 	check(t, err)
 	file := rotatedTo(t, root)
+	fake.plaintexts.Store("vault:v1:stored", "a2V5")
+	stored := fileWith(t, "vault:v1:stored\n", 0o600)
 	renews := func(days int64, works bool, says string, variables ...string) {
 		t.Helper()
 		fake.lease.Store(days * 86400)
-		c := exec.Command("sh", path, "renew")
+		c := exec.Command("sh", path, "renew", stored)
 		c.Env = append(os.Environ(), variables...)
 		if out, err := c.CombinedOutput(); (err == nil) != works || !strings.Contains(string(out), says) {
 			t.Errorf("renew: %v, without %q:\n%s", err, says, out)
@@ -112,6 +118,8 @@ func TestVaultExampleAgainstAFake(t *testing.T) {
 	renews(30, true, "expires in 30 days")
 	renews(1, false, "expires in 86400 seconds") // its maximum TTL is near
 	renews(30, false, "invalid request", "VAULT_TRANSIT_KEY=deleted")
+	fake.plaintexts.Delete("vault:v1:stored") // as if min_decryption_version was raised
+	renews(30, false, "invalid request")
 	t.Setenv("VAULT_TOKEN_FILE", fileWith(t, "expired", 0o600))
 	renews(30, false, "denied")
 	_, err = atrest.OpenRings(file, root)
