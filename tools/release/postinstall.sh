@@ -1,6 +1,6 @@
 #!/bin/sh
-# Makes the users and the directories, and enables the renewal timer. It neither starts nor restarts the node: hosts that
-# are upgraded at the same time would take the cluster down.
+# Makes the users and the directories, and enables the renewal timer. It neither starts nor restarts the node: hosts
+# that are upgraded at the same time would take the cluster down.
 set -e
 systemd-sysusers ${DPKG_ROOT:+"--root=$DPKG_ROOT"} sealmq.conf
 systemd-tmpfiles ${DPKG_ROOT:+"--root=$DPKG_ROOT"} --create sealmq.conf
