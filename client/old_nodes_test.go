@@ -23,7 +23,7 @@ func TestNodeWithoutACapabilityIsRetriedUntilTheDeadline(t *testing.T) {
 			defer stop()
 			_, err := Connect(ctx, f.options(t, "alice"))
 			if !errs.Is(err, CodeUnavailable) || ctx.Err() == nil ||
-				!strings.Contains(err.Error(), "Upgrade all nodes") {
+				!strings.Contains(err.Error(), "needs an upgrade") {
 				t.Errorf("without the capability %#x: %v", missing, err)
 			}
 		})

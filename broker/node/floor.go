@@ -48,7 +48,7 @@ func (n *Node) raiseGroups(reports map[string]report, running time.Duration) (wa
 		levels[node] = r.level
 	}
 	if outdated := listOutdated(levels); len(outdated) > 0 {
-		n.repeated.Warn("this node serves no mail until the nodes that run an older version are upgraded or stopped",
+		n.repeated.Warn("this node serves no mail until the nodes that run an older version are upgraded",
 			"nodes", strings.Join(outdated, ","), "needs_level", release.FloorLevel)
 		return true
 	}

@@ -24,7 +24,7 @@ func healthy() *Facts {
 	f.Status = &admin.Status{
 		Health: admin.HealthOK, CanLose: 1, Backups: soundBackups(f.Now),
 		Groups: []admin.GroupStatus{{
-			Leader: "n1", Level: 3, Commit: 1e6, Applied: map[string]uint64{"n1": 1e6},
+			Leader: "n1", Level: 7, Commit: 1e6, Applied: map[string]uint64{"n1": 1e6},
 			Voters: []string{"n1", "n2", "n3"}, CanLose: 1,
 		}},
 	}
@@ -32,7 +32,7 @@ func healthy() *Facts {
 		info := &wire.NodeInfo{
 			Votes: true, MemoryMost: 1e9, Disk: wire.DiskInfo{Least: 4e9, Room: 1e10, JournalMost: 1e9},
 		}
-		f.Status.Nodes = append(f.Status.Nodes, admin.NodeStatus{Node: node, State: "ok", Level: 3, Info: info})
+		f.Status.Nodes = append(f.Status.Nodes, admin.NodeStatus{Node: node, State: "ok", Level: 7, Info: info})
 	}
 	return f
 }
@@ -54,8 +54,9 @@ func TestDiagnose(t *testing.T) {
 		{"node_behind", func() { f.Status.Groups[0].Applied["n2"] = 9e5 }},
 		{"node_seeding", func() { n.State = "seeding" }},
 		{"no_leader", func() { f.Status.Health, f.Status.Groups[0].Leader = admin.HealthNoLeader, "" }},
-		{"upgrade_unfinished", func() { f.Status.Groups[0].Level = 2 }},
-		{"versions_differ not_checked", func() { f.Status.Groups[0].Level, n.Level, n.Info = 2, 2, nil }},
+		{"nodes_outdated", func() { f.Status.Groups[0].Level = 6 }},
+		{"upgrade_unfinished", func() { n.Level, f.Status.Nodes[1].Level, f.Status.Nodes[2].Level = 8, 8, 8 }},
+		{"versions_differ not_checked", func() { n.Level, n.Info = 8, nil }},
 		{"link_down", func() { n.Info.Peers = []wire.PeerInfo{{Node: "n1"}} }},
 		{"clock_wrong", func() { f.Status.ClockAhead = -time.Hour }},
 		{"time_held", func() { f.Status.TimeHeld = time.Hour }},
@@ -104,6 +105,20 @@ func TestDiagnose(t *testing.T) {
 		n = &f.Status.Nodes[0]
 		if test.change(); ids(Diagnose(f)) != test.want {
 			t.Errorf("%d: found %+v, not %q", i, Diagnose(f), test.want)
+		}
+	}
+}
+
+// The nodes of an older release call themselves healthy, but this version's clients cannot use them.
+func TestOldClusterGetsTheStepOfItsUpgrade(t *testing.T) {
+	for supported, step := range map[int]string{5: "stop all nodes", 7: "sealmq upgrade finish"} {
+		f := healthy()
+		f.Status.Groups[0].Level = 5
+		for i := range f.Status.Nodes {
+			f.Status.Nodes[i].Level = supported
+		}
+		if found := Diagnose(f); ids(found) != "nodes_outdated" || !strings.Contains(found[0].Next, step) {
+			t.Errorf("nodes that support level %d: found %+v", supported, found)
 		}
 	}
 }

@@ -45,7 +45,7 @@ var (
 	authorityEnded      = kind(Problem, "authority_ended", "a CA certificate has expired")
 	authorityNotTrusted = kind(Problem, "authority_not_trusted", "a node does not trust the CA of another node")
 	diskStalled         = kind(Problem, "disk_stalled", "a disk is not responding")
-	nodesOutdated       = kind(Problem, "nodes_outdated", "upgraded nodes serve no mail until the others follow")
+	nodesOutdated       = kind(Problem, "nodes_outdated", "the cluster is too old for this version")
 	noQuorum            = kind(Problem, "no_quorum", "the cluster has no quorum")
 	timeAhead           = kind(Problem, "time_ahead", "the cluster's time is ahead of the nodes' clocks")
 	majorityLost        = kind(Problem, "majority_lost", "a majority of the nodes have lost their data")

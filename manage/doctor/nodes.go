@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client/admin"
+	"github.com/sealmq/sealmq/internal/release"
 )
 
 // describeMissingLeaders names the groups that have no leader, or one that has not answered.
@@ -140,13 +141,30 @@ func (d *diagnosis) checkVersions() {
 	isBehind := func(g admin.GroupStatus) bool {
 		return g.Level < oldest && (len(g.Voters) == 0 || slices.ContainsFunc(g.Voters, d.hasAnswered))
 	}
-	if len(versions) > 1 {
+	outdated := d.Status.NodesToUpgrade()
+	if d.Status.Health == admin.HealthOutdated || slices.ContainsFunc(outdated, d.hasAnswered) {
+		d.reportOutdated(outdated, oldest)
+	} else if len(versions) > 1 {
 		d.add(versionsDiffer, "", "%v", versions).
 			advise("upgrade the remaining nodes, or roll back: sealmq upgrade status")
 	} else if slices.ContainsFunc(d.Status.Groups, isBehind) {
 		d.add(upgradeUnfinished, "", "all nodes support feature level %d, but it is not active yet, so each node can "+
 			"still be rolled back", oldest).
 			advise("once you no longer need a rollback, and before the next upgrade: sealmq upgrade finish")
+	}
+}
+
+// reportOutdated reports a cluster below the floor. supported is the highest feature level that all nodes support.
+func (d *diagnosis) reportOutdated(nodes []string, supported int) {
+	f := d.add(nodesOutdated, "", "the cluster stays below feature level %d because of %s", release.FloorLevel,
+		joinList(nodes))
+	switch {
+	case d.Status.Health == admin.HealthOutdated:
+		f.advise("on each of these hosts, install this version, and run: systemctl restart sealmq")
+	case supported >= release.FloorLevel:
+		f.advise("give up the rollback of the last upgrade: sealmq upgrade finish")
+	default:
+		f.advise("create a backup, stop all nodes, install this version, and on each host run: systemctl start sealmq")
 	}
 }
 

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/sealmq/sealmq/client/admin"
-	"github.com/sealmq/sealmq/internal/release"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -86,10 +85,7 @@ func (d *diagnosis) checkQuorum() {
 			advise("if this persists, keep the disks, and on the nodes that began anew, run: systemctl stop sealmq")
 	}
 	switch {
-	case s.Health == admin.HealthOutdated:
-		d.add(nodesOutdated, "", "the cluster stays below feature level %d because of %s", release.FloorLevel,
-			joinList(s.NodesToUpgrade())).
-			advise("on each of these hosts, install this version, and run: systemctl restart sealmq")
+	case s.Health == admin.HealthOutdated: // checkVersions reports it.
 	case s.Health == admin.HealthNoQuorum:
 		for _, v := range d.selectSetsWithoutQuorum(sets, out) {
 			d.reportLostQuorum(v, outage{

@@ -151,13 +151,13 @@ func TestQuorumsAreThoseOfTheGroups(t *testing.T) {
 	}
 }
 
-// No recovery brings back a group without copies, and the way out needs a finished upgrade.
+// No recovery brings back a group without copies. Its level is unknown, which must not look like an old cluster.
 func TestLostGroupLeadsToItsRunbook(t *testing.T) {
 	p := spread().down(4, 5, 6)
 	for i := range p.Nodes {
-		p.Nodes[i].Level = 5
+		p.Nodes[i].Level = 7
 	}
-	for i, level := range []int{5, 5, 1, 5} {
+	for i, level := range []int{7, 7, 1, 7} {
 		p.Groups[i].Level = level
 	}
 	d := &diagnosis{Facts: &Facts{Status: p.Status}}

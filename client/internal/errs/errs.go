@@ -118,7 +118,7 @@ func Unreachable(err error, detail string, args ...any) *Error {
 }
 
 // ForOldNodes is the hint for a cluster that lacks something that the client needs.
-const ForOldNodes = "Upgrade all nodes. When no rollback is needed, have an operator run: sealmq upgrade finish --yes"
+const ForOldNodes = "The cluster needs an upgrade. For its steps, have an operator run this version of: sealmq doctor"
 
 // hints say what to do about a code, for codes where that is always the same.
 var hints = map[wire.Code]string{

@@ -23,7 +23,7 @@ test('a node without a capability is retried until the deadline', async (t) => {
   let missing
   changeReplies(t, 'hello', (hello) => ({ ...hello, capabilities: hello.capabilities & ~missing }))
   for (missing of Object.values(NODE_KNOWS)) {
-    await assert.rejects(cluster.client('ann', { timeout: 500 }), { code: 'unavailable', hint: /Upgrade all nodes/ })
+    await assert.rejects(cluster.client('ann', { timeout: 500 }), { code: 'unavailable', hint: /needs an upgrade/ })
   }
 })
 
@@ -37,7 +37,7 @@ test('a node that gains its capabilities is used', async (t) => {
 test('a mailbox without the SQS rules is refused', async (t) => {
   const isKept = ({ tag }) => tag !== OPTION.resolve_reply.sqs_rules
   changeReplies(t, 'resolve', (reply) => ({ ...reply, options: reply.options.filter(isKept) }))
-  await assert.rejects((await cluster.client('ann')).send('box', 'x'), { code: 'unsupported', hint: /upgrade finish/ })
+  await assert.rejects((await cluster.client('ann')).send('box', 'x'), { code: 'unsupported', hint: /an upgrade/ })
 })
 
 test('a refused client shows the reason, and does not retry', async (t) => {

@@ -61,9 +61,10 @@ func Read(r io.Reader) ([]byte, error) {
 	return raw, err
 }
 
-// Line returns the one line of text in the bytes of a passphrase, without the white space around it.
+// Line returns the one line of text in the bytes of a passphrase, without the white space around it. A byte order
+// mark after a blank line stays, because kits and root keys have been encrypted with it.
 func Line(raw []byte) ([]byte, error) {
-	text, err := textfile.Decode("", raw)
+	text, err := textfile.DecodeKeepingMarks("", raw)
 	switch line := bytes.TrimSpace(text); {
 	case len(raw) > MaxBytes:
 		return nil, errTooLong
@@ -126,7 +127,7 @@ func Trim(raw []byte) []byte {
 func Forms(raw []byte) (forms [][]byte) {
 	all := [][]byte{Trim(raw), raw}
 	if line, err := Line(raw); err == nil {
-		all = append([][]byte{norm.NFC.Bytes(line), line, norm.NFD.Bytes(line)}, all...)
+		all = append([][]byte{norm.NFC.Bytes(line), line, norm.NFD.Bytes(line), Trim(line)}, all...)
 	}
 	for _, form := range all {
 		if !slices.ContainsFunc(forms, func(earlier []byte) bool { return bytes.Equal(earlier, form) }) {

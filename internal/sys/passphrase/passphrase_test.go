@@ -1,6 +1,7 @@
 package passphrase
 
 import (
+	"slices"
 	"strings"
 	"testing"
 )
@@ -30,6 +31,17 @@ func TestUnusablePassphraseIsRefusedWithItsCause(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), cause) || strings.Contains(err.Error(), "katze") {
 			t.Errorf("%.40q: %v", raw, err)
 		}
+	}
+}
+
+// Release 0.7.0 encrypted kits and root keys under the text with the mark.
+func TestMarkAfterBlankLineIsPartOfThePassphrase(t *testing.T) {
+	raw := []byte("\r\n\ufeff" + clean + "\r\n")
+	if got, err := Parse(raw); string(got) != "\ufeff"+clean {
+		t.Errorf("got %q, %v", got, err)
+	}
+	if !slices.ContainsFunc(Forms(raw), func(form []byte) bool { return string(form) == clean }) {
+		t.Errorf("the forms lack the clean one: %q", Forms(raw))
 	}
 }
 

@@ -90,6 +90,15 @@ func formatSize(n int) string {
 // Decode returns a copy of a file's content as UTF-8, without a byte order mark. That includes the marks which remain
 // at the start of a line when files are joined, and which would hide a certificate from package pem.
 func Decode(name string, raw []byte) ([]byte, error) {
+	text, err := DecodeKeepingMarks(name, raw)
+	if joint := []byte("\n" + mark); bytes.Contains(text, joint) {
+		text = bytes.ReplaceAll(text, joint, []byte("\n"))
+	}
+	return text, err
+}
+
+// DecodeKeepingMarks is like [Decode], but removes only the byte order mark at the start.
+func DecodeKeepingMarks(name string, raw []byte) ([]byte, error) {
 	text, _, err := transform.Bytes(newDecoder(), raw)
 	if err != nil {
 		return nil, &Error{Name: name, Reason: notText}
@@ -100,9 +109,6 @@ func Decode(name string, raw []byte) ([]byte, error) {
 		if !utf8.Valid(line) || bytes.IndexByte(line, 0) >= 0 {
 			return nil, &Error{name, number, notText}
 		}
-	}
-	if joint := []byte("\n" + mark); bytes.Contains(text, joint) {
-		text = bytes.ReplaceAll(text, joint, []byte("\n"))
 	}
 	return text, nil
 }

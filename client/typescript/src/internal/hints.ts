@@ -4,7 +4,7 @@
 // biome-ignore format: the file is generated
 export const USUAL_HINTS = {
   unsupported_version: "Update the older of the two programs",
-  unsupported: "Upgrade all nodes. When no rollback is needed, have an operator run: sealmq upgrade finish --yes",
+  unsupported: "The cluster needs an upgrade. For its steps, have an operator run this version of: sealmq doctor",
   too_large: "A body is limited to 1 MiB, and a mailbox may have a lower limit: sealmq mailbox show NAME",
   unauthenticated: "Check that the client's certificate is valid and was issued by the cluster's CA. If the service was removed, see: sealmq service rm --help. To replace the TLS key and its certificate, run this on the host that has the CA: sealmq service update FILE --new-key. For a directory of identities: sealmq renew --new-keys NAME",
   permission_denied: "Ask an operator to run: sealmq grant add SUBJECT ACTION RESOURCE",

@@ -26,6 +26,7 @@ import (
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/provision"
+	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -76,16 +77,16 @@ func (d *demo) run(ctx context.Context, dir string) (err error) {
 	}
 	d.doc.LeftOut = len(left)
 	d.sayLeftOut(left)
-	tree, err := os.MkdirTemp("", "sealmq-demo-*")
+	scratch, err := os.MkdirTemp("", "sealmq-demo-*")
 	if err != nil {
 		return err
 	}
 	if d.keep {
-		defer d.Out.Say("kept in %s", tree)
+		defer d.Out.Say("kept in %s", scratch)
 	} else {
-		defer func() { err = errors.Join(err, os.RemoveAll(tree)) }()
+		defer func() { err = errors.Join(err, os.RemoveAll(scratch)) }()
 	}
-	cluster, err := d.provision(filepath.Join(tree, "cluster"))
+	cluster, err := d.provision(filepath.Join(scratch, "cluster"))
 	if err != nil {
 		return err
 	}
@@ -108,13 +109,13 @@ func (d *demo) run(ctx context.Context, dir string) (err error) {
 	return nil
 }
 
-func (d *demo) provision(tree string) (*local.Cluster, error) {
+func (d *demo) provision(scratch string) (*local.Cluster, error) {
 	binary, err := os.Executable()
 	if err != nil {
 		return nil, err
 	}
 	d.Out.Step("creating three nodes")
-	cluster, err := local.Provision(local.Options{Dir: tree, Nodes: 3})
+	cluster, err := local.Provision(local.Options{Dir: scratch, Nodes: 3})
 	if err != nil {
 		return nil, err
 	}
@@ -213,12 +214,22 @@ func parcels(dir string) (all []parcel, left []string, err error) {
 		case errors.Is(err, fs.ErrNotExist):
 		case err != nil:
 			left = append(left, strconv.Quote(path)+": "+fail.FileReason(err))
+		case d.IsDir() && isCluster(path):
+			left = append(left, strconv.Quote(path)+": a cluster, whose files resemble those of the demo's nodes")
+			return fs.SkipDir
 		case !d.IsDir():
 			all = append(all, parcel{name: path, load: func() ([]byte, error) { return os.ReadFile(path) }})
 		}
 		return nil
 	})
 	return all, left, err
+}
+
+// isCluster reports whether a directory is one that "init" or "dev" has made.
+func isCluster(dir string) bool {
+	_, noContext := os.Stat(tree.ContextFile(dir))
+	_, noNodes := os.Stat(tree.NodeDir(dir, ""))
+	return noContext == nil && noNodes == nil
 }
 
 // sendable returns why a file cannot be sent, or nil.

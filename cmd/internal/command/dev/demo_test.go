@@ -98,7 +98,7 @@ func TestLedgerFindsWhatIsWrong(t *testing.T) {
 func TestParcels(t *testing.T) {
 	dir := t.TempDir()
 	for name, size := range map[string]int{"empty": 0, "small": 10, "sub/limit": wire.BodyBytes,
-		"large": wire.BodyBytes + 1} {
+		"large": wire.BodyBytes + 1, "dev/context.toml": 1, "dev/nodes/n1/config.toml": 1} {
 		path := filepath.Join(dir, name)
 		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 			t.Fatal(err)
@@ -111,7 +111,7 @@ func TestParcels(t *testing.T) {
 		t.Skip(err)
 	}
 	all, left, err := parcels(dir)
-	if err != nil || len(left) != 2 || len(all) != 4+3 {
+	if err != nil || len(left) != 3 || len(all) != 4+3 {
 		t.Fatalf("%d parcels, left out %q, %v", len(all), left, err)
 	}
 	circle := filepath.Join(dir, "circle")
