@@ -52,9 +52,8 @@ var statuses = []struct {
 	}, "Repeating the request is unlikely to help. To inspect the mailbox, run: sealmq mailbox explain NAME"},
 	{http.StatusRequestEntityTooLarge, []client.Code{client.CodeTooLarge},
 		"Send less in one request. Only POST /v1/mailboxes/NAME/messages takes a message above 1 MiB."},
-	{http.StatusTooManyRequests, []client.Code{
-		client.CodeFull, client.CodePaused, client.CodeRateLimited, client.CodeSessionLimit,
-	}, "Wait for the time in Retry-After, then repeat the request."},
+	{http.StatusTooManyRequests, []client.Code{client.CodeFull, client.CodePaused, client.CodeRateLimited},
+		"Wait for the time in Retry-After, then repeat the request."},
 	{http.StatusInternalServerError, []client.Code{client.CodeInternal, client.CodeConfig}, internalHint},
 	{http.StatusBadGateway, []client.Code{
 		client.CodeUnauthenticated, client.CodeWrongCluster, client.CodeUnsupportedVersion, client.CodeClockSkew,

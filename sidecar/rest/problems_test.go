@@ -33,7 +33,8 @@ func TestEveryCode(t *testing.T) {
 	}
 	for _, match := range codes {
 		code := client.Code(match[1])
-		if code == client.CodePanic || code == client.CodeDead { // Only a handler in Go causes these.
+		// Only a handler in Go causes the first two, and no node sends the third.
+		if code == client.CodePanic || code == client.CodeDead || code == client.CodeSessionLimit {
 			continue
 		}
 		p := explain(&client.Error{Code: code, Outcome: client.Definite})

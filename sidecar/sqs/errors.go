@@ -130,7 +130,6 @@ var clientKinds = map[client.Code]*errorKind{
 	client.CodePaused:           errOverLimit,
 	client.CodeRateLimited:      errRequestThrottled,
 	client.CodeOverloaded:       errServiceUnavailable,
-	client.CodeSessionLimit:     errRequestThrottled,
 	client.CodeUnreachable:      errServiceUnavailable,
 	client.CodeTimeout:          errServiceUnavailable,
 	client.CodeShuttingDown:     errServiceUnavailable,
