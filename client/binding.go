@@ -20,8 +20,6 @@ type Binding struct {
 	Owner       BoundOwner
 	// Strict reports whether the mailbox is set to order=strict.
 	Strict bool
-	// Subscriber reports whether the owner was checked as the subscriber of a topic.
-	Subscriber bool
 
 	c     *Client
 	claim *pinstore.Claim
@@ -37,16 +35,6 @@ type BoundOwner struct {
 
 // Bind asks the cluster for a mailbox, and checks and pins its owner as a send does.
 func (c *Client) Bind(ctx context.Context, mailbox string) (*Binding, error) {
-	return c.bindMailbox(ctx, mailbox, nil)
-}
-
-// BindSubscriber is like [Client.Bind], but checks the owner as [Client.Publish] does. See [AllowOwners] for allowed.
-func (c *Client) BindSubscriber(ctx context.Context, mailbox string, allowed ...string) (*Binding, error) {
-	return c.bindMailbox(ctx, mailbox, &subscribers{c: c, allowed: allowed})
-}
-
-// bindMailbox implements Bind. If topic is not nil, the owner must also be one of its subscribers.
-func (c *Client) bindMailbox(ctx context.Context, mailbox string, topic *subscribers) (*Binding, error) {
 	box, err := c.mailbox(mailbox)
 	if err == nil {
 		err = c.checkUsable(ctx)
@@ -56,19 +44,11 @@ func (c *Client) bindMailbox(ctx context.Context, mailbox string, topic *subscri
 	}
 	ctx, stop := pace.WithDeadline(ctx)
 	defer stop()
-	if topic != nil {
-		defer topic.guardPins(ctx, box)()
-	}
 	known, err := box.resolve(ctx, 0)
 	if err != nil {
 		return nil, c.explainDenial(mailbox, wire.ActionSend, err)
 	} else if known.Signer == nil {
 		return nil, errs.NoKey(known.Owner, "the mailbox has no key yet")
-	}
-	if topic != nil {
-		if _, err := topic.admitOwner(ctx, known.Signer, mailbox); err != nil {
-			return nil, err
-		}
 	}
 	since, failed := c.directory.SignedSince(ctx, known.Signer)
 	if failed != nil {
@@ -77,7 +57,7 @@ func (c *Client) bindMailbox(ctx context.Context, mailbox string, topic *subscri
 		since = c.now()
 	}
 	return &Binding{
-		Incarnation: known.Incarnation, MailboxID: known.Ref.ID, Strict: known.Strict, Subscriber: topic != nil,
+		Incarnation: known.Incarnation, MailboxID: known.Ref.ID, Strict: known.Strict,
 		Owner: BoundOwner{known.Signer.Name, known.Signer.Key, since}, c: c, claim: known.Signer,
 	}, nil
 }

@@ -63,8 +63,8 @@ import (
 //     calls that document a longer wait are the exceptions.
 //   - A message is resent with the same ID only until its deadline, or until the cluster may have forgotten the ID.
 //     Until then, the cluster stores an ID only once.
-//   - Nothing is sealed to a key whose record does not verify, has expired, or is not signed by the pinned owner. No
-//     message reaches the application if its sender contradicts the pins. No option disables these checks.
+//   - Nothing is sealed to a key whose record does not verify, has expired, or is not signed by an owner with a
+//     signed name and a title. No message reaches the application if its sender is unsigned or contradicts the pins.
 //   - A private key is stored durably before its public key is published.
 //   - Memory is bounded by a sender's buffer, a subscription's credit, and the limits that nodes announce.
 //   - No message has its own goroutine or timer, except a running job with a time limit. A connection asks senders for
@@ -101,6 +101,7 @@ type Client struct {
 	self           identity.Holder
 	rig            *rig.Rig  // nil but with a cluster of package clienttest
 	recorder       *recorder // nil but behind a message that a test has made
+	standsIn       bool      // It is the dry run of an operator, which stands for any signed sender.
 
 	mu       sync.Mutex
 	boxes    map[string]*mailbox
@@ -113,6 +114,9 @@ type link = transport.Link
 // Connect connects to a cluster and returns as soon as one node responds. It retries until ctx is done, or for 30 s if
 // ctx has no deadline. Set [Options.Lazy] to return without waiting, or [Options.GiveUpRefused] to fail sooner when the
 // cluster is down. ctx does not limit the lifetime of the client.
+//
+// If the certificate of a service names no organisation, Connect fetches its renewal, and otherwise fails with
+// [CodeConfig]. A lazy client reports that in its calls and its health.
 func Connect(ctx context.Context, opts Options) (*Client, error) {
 	if ctx == nil {
 		return nil, errs.NoContext()
@@ -134,7 +138,7 @@ func Connect(ctx context.Context, opts Options) (*Client, error) {
 	c.directory = newDirectory(c)
 	c.initIdentity()
 	c.self.Follow(opts.source, opts.identityPath)
-	opts.Pins.store.LogTo(c.log, opts.enforcesNames)
+	opts.Pins.store.LogTo(c.log)
 	known := &knownNodes{context: opts.nodesFrom, learned: opts.nodesLearned, cluster: opts.Cluster, log: c.log}
 	c.transport = transport.New(transport.Config{
 		Cluster: opts.Cluster, Addresses: addressesOf(opts.Nodes, opts.Address),
@@ -150,6 +154,12 @@ func Connect(ctx context.Context, opts Options) (*Client, error) {
 	if err := c.transport.Start(ctx, opts.OnEvent != nil); err != nil {
 		c.Close()
 		return nil, err
+	}
+	if !opts.Lazy && !opts.AnyNodeVersion {
+		if err := c.transport.RequireOrganisation(ctx); err != nil {
+			c.Close()
+			return nil, err
+		}
 	}
 	if !opts.Lazy {
 		c.self.LookForSwitch(ctx, 0)
@@ -276,6 +286,9 @@ func (c *Client) Health() (h Health) {
 		return Health{Err: errs.New(CodeClosed, errs.ErrClosed, "")}
 	}
 	h.Nodes, h.Since, h.Err = c.transport.Health()
+	if h.Err == nil {
+		h.Err = c.transport.CheckOrganisation()
+	}
 	if since, outdated := c.self.Outdated(); h.Err == nil && outdated != nil {
 		h.Since, h.Err = since, outdated
 	}

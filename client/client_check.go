@@ -26,15 +26,14 @@ type MailboxCheck struct {
 	// Send is why this client could not seal a message, unless Unsigned is the reason. It can be the key record, the
 	// pins or the clock.
 	Send error
-	// Unsigned is why topics skip the mailbox, and why senders that enforce signed names refuse it. It is nil if
-	// neither this client nor, according to the nodes, another one needs the signatures.
+	// Unsigned is why senders refuse the mailbox, and why topics skip it.
 	Unsigned error
 	// OtherKey is the owner's name if Unsigned says that the organisation has signed another key for it.
 	OtherKey string
 	// UnsignedKey is the fingerprint of the owner's key if the organisation has signed only its predecessor. Senders
 	// accept such a key, although a thief of the predecessor may have made it.
 	UnsignedKey string
-	// SignatureEnds is when the owner's signed name or title expires, if that is soon and the signatures are needed.
+	// SignatureEnds is when the owner's signed name or title expires, if that is soon.
 	SignatureEnds time.Time
 
 	// Receive is why this host cannot open new messages, and Undone describes the security choices in the keyring
@@ -69,10 +68,13 @@ func (c *Client) CheckMailboxes(ctx context.Context, organisation [32]byte, name
 	return all, nil
 }
 
-// CheckName returns the error with which receivers refuse this client's messages, if they enforce signed names as it
-// does. Otherwise it returns when the client's signed name expires, if that is soon.
+// CheckName returns the error with which receivers refuse this client's messages. Otherwise it returns when the
+// client's signed name expires, if that is soon.
 func (c *Client) CheckName(ctx context.Context) (ends time.Time, err error) {
 	if err := c.checkUsable(ctx); err != nil || c.identity() == nil {
+		return ends, err
+	}
+	if err := c.transport.RequireOrganisation(ctx); err != nil {
 		return ends, err
 	}
 	ends, refused := newDirectory(c).CheckOwnName(ctx)
@@ -117,7 +119,8 @@ type dryRun struct {
 func (c *Client) newDryRun() (dry dryRun, err error) {
 	opts := *c.presentOptions()
 	opts.Pins, opts.OnEvent = NewPins(), nil
-	if opts.Identity == nil || strings.Contains(c.Principal(), "/") { // An operator stands for a new sender.
+	standsIn := opts.Identity == nil || strings.Contains(c.Principal(), "/")
+	if standsIn {
 		opts.KnownOnly = false
 		opts.Identity, err = envelope.NewIdentity("sealmq-dry-run")
 	} else {
@@ -128,7 +131,7 @@ func (c *Client) newDryRun() (dry dryRun, err error) {
 	}
 	dry.Client = &Client{
 		link: c.link, opts: opts, log: slog.New(slog.DiscardHandler), transport: c.transport, ctx: c.ctx, rig: c.rig,
-		boxes: map[string]*mailbox{},
+		boxes: map[string]*mailbox{}, standsIn: standsIn,
 	}
 	dry.initIdentity()
 	dry.directory = newDirectory(dry.Client)
@@ -183,9 +186,7 @@ func (d dryRun) checkSignatures(ctx context.Context, owner *pinstore.Claim, m *M
 	if err != nil {
 		return err
 	}
-	flagged := m.Troubles&(wire.TroubleUnsigned|wire.TroubleSignatureEnding) != 0
-	needed := check != nil && (check.Enforced || flagged)
-	if check == nil || !needed && len(owner.Lineage.Steps) == 0 {
+	if check == nil {
 		return nil
 	}
 	found, refused := check.Run(ctx)
@@ -193,7 +194,6 @@ func (d dryRun) checkSignatures(ctx context.Context, owner *pinstore.Claim, m *M
 		m.UnsignedKey = envelope.Fingerprint(owner.Key)
 	}
 	switch {
-	case !needed:
 	case refused == nil:
 		m.SignatureEnds = found.EndingAt(d.now())
 	case !errors.Is(refused, pinstore.ErrUnsigned):

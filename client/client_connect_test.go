@@ -367,7 +367,7 @@ func TestCertificateEndsSoon(t *testing.T) {
 	} {
 		f := newFake(t, 1)
 		o := f.options(t, "alice")
-		certificate := f.ca.IssueFor("svc/alice", now.Add(tt.begin), now.Add(tt.end))
+		certificate := f.ca.IssueFor("svc/alice", now.Add(tt.begin), now.Add(tt.end), f.home.Unit())
 		o.Certificate = &certificate
 		var log bytes.Buffer
 		o.Logger = slog.New(slog.NewTextHandler(&log, nil))
@@ -390,9 +390,9 @@ func TestGetCertificate(t *testing.T) {
 	if _, err := Connect(t.Context(), o); !errs.Is(err, CodeConfig) {
 		t.Errorf("without a first certificate: %v", err)
 	}
-	current.Store(new(f.ca.Issue("svc/alice")))
+	current.Store(new(f.ca.Issue("svc/alice", f.home.Unit())))
 	c := connect(t, o)
-	for _, next := range []*tls.Certificate{new(f.ca.Issue("svc/renewed")), nil} {
+	for _, next := range []*tls.Certificate{new(f.ca.Issue("svc/renewed", f.home.Unit())), nil} {
 		current.Store(next)
 		surely(c.transport.AnyNode(t.Context())).End(errs.ErrConnLost)
 		if _, err := admin.New(c).Status(t.Context()); err != nil || c.Principal() != "renewed" {

@@ -39,8 +39,8 @@ type TransferOptions struct {
 	// UnmatchedDead is like Unmatched, for each dead letter in the mailbox that is not one in the export. It may have
 	// been requeued or discarded in the old cluster, and holds its ordering key here until you do the same.
 	UnmatchedDead func(mailbox string, seq uint64)
-	// Unverified lets [Unpack] open the messages of senders that are not pinned, although the identity enforces signed
-	// names. Unpack cannot look names up, so a node may have forged such a message. The senders are not pinned.
+	// Unverified lets [Unpack] open the messages of senders that are not pinned. Unpack cannot look names up, so a node
+	// may have forged such a message. The senders are not pinned.
 	Unverified bool
 }
 
@@ -236,6 +236,9 @@ func (c *Client) exportMailbox(ctx context.Context, o *TransferOptions, out *exp
 // only the messages that it has not processed before. If it fails, it returns the counts so far together with the
 // error.
 //
+// The pins get a consent for each pinned sender of another cluster's messages that this organisation has never signed,
+// as from [Pins.AllowEarlier].
+//
 // Import never evicts messages. It stops with [CodeFull] at a full mailbox, regardless of the mailbox's overflow
 // setting. If the export lacks pieces of a large message, Import skips that message, imports all others, and then
 // reports it with [CodeBadSeal].
@@ -268,7 +271,12 @@ func (c *Client) Import(ctx context.Context, file io.ReadSeeker, o TransferOptio
 		}
 		importers = append(importers, in)
 		o.reportProgress(*in.counts)
-		return func(page *wire.PeekReply) error { return in.importPage(ctx, page) }, in.prepare(ctx)
+		return func(page *wire.PeekReply) error {
+			if err := in.allowPinnedSenders(ctx, page); err != nil {
+				return err
+			}
+			return in.importPage(ctx, page)
+		}, in.prepare(ctx)
 	})
 	if err != nil {
 		return all, err
@@ -377,8 +385,9 @@ type Unpacked struct {
 }
 
 // Unpack opens the messages in an export with the identity in opts, including expired messages, and calls fn for each.
-// It works offline, without a cluster. It checks seals, signatures and pins as a receiver does, and verifies the entire
-// export before it calls fn. If fn returns an error, Unpack stops and returns that error.
+// It needs no cluster and no organisation, and so opens only the messages of pinned senders. It checks seals and
+// signatures as a receiver does, and verifies the entire export before it calls fn. If fn returns an error, Unpack
+// stops and returns that error.
 func Unpack(ctx context.Context, opts Options, file io.ReadSeeker, o TransferOptions, fn func(*Unpacked) error,
 ) error {
 	opts, err := opts.fillDefaults()
@@ -396,8 +405,8 @@ func Unpack(ctx context.Context, opts Options, file io.ReadSeeker, o TransferOpt
 	return c.unpackExport(ctx, file, o, fn)
 }
 
-// Unpack is like the function [Unpack], but looks up the signed names of the senders in the cluster. So a client that
-// enforces names needs no pins. The cluster can be any that has those names, and need not have the mailboxes.
+// Unpack is like the function [Unpack], but looks up the signed names of the senders in the cluster. So it needs no
+// pins. The cluster can be any that has those names, and need not have the mailboxes.
 func (c *Client) Unpack(ctx context.Context, file io.ReadSeeker, o TransferOptions, fn func(*Unpacked) error) error {
 	if err := c.checkUsable(ctx); err != nil {
 		return err
@@ -406,7 +415,9 @@ func (c *Client) Unpack(ctx context.Context, file io.ReadSeeker, o TransferOptio
 		return errs.New(CodeConfig, nil, "Unverified applies only to the function Unpack, which has no cluster")
 	}
 	// The sessions of an export have no principals, so they must not get into the cache that receivers use.
-	offline := &Client{opts: *c.presentOptions(), log: c.log, accepted: newAcceptedSessions(), directory: c.directory}
+	offline := &Client{opts: *c.presentOptions(), log: c.log, accepted: newAcceptedSessions()}
+	offline.directory = newDirectory(c)
+	offline.directory.Exported = true
 	offline.initIdentity()
 	return offline.unpackExport(ctx, file, o, fn)
 }

@@ -19,7 +19,7 @@ const (
 // to the mailbox, receive from it, show it or manage it can read them, and so can the nodes. Each call asks the
 // cluster.
 //
-// Labels verifies the signature against the mailbox's pinned owner, and pins the owner on first contact as a send does.
+// Labels verifies the signature of the mailbox's owner, whom it checks and pins as a send does.
 // If the labels do not verify, it fails with [CodeBadSeal]. It refuses labels that are older than those that this
 // client has already seen, but a node can withhold labels or serve older ones to a client that has just started.
 func (c *Client) Labels(ctx context.Context, name string) (labels map[string]string, err error) {

@@ -150,8 +150,9 @@ func (f *fakeCluster) tree(t *testing.T, names ...string) string {
 	for _, name := range names {
 		home := filepath.Join(dir, "id", name)
 		fixture.WritePair(t, filepath.Join(home, "client.crt"), filepath.Join(home, "client.key"),
-			f.ca.Issue("svc/"+name))
+			f.ca.Issue("svc/"+name, f.home.Unit()))
 		id, _ := envelope.NewIdentity(name)
+		f.enrol(id)
 		if err := WriteIdentity(filepath.Join(home, "identity.key"), id); err != nil {
 			t.Fatal(err)
 		}

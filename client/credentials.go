@@ -109,14 +109,11 @@ func (o Options) mergeCredentials(file *Context) (Options, error) {
 }
 
 // mergeState opens the pins and the key store of the credentials at path, which is empty if they are not in a file.
-// Without enforced names, pins are the only protection against a node, so it then creates the state directory if it
-// can.
+// It creates the state directory if it can, so that the client remembers replaced keys and owners after a restart.
 func (o Options) mergeState(path string) (_ Options, err error) {
 	dir := credentials.StateDir(path)
-	if path != "" && o.Pins == nil && !o.enforcesNames() {
-		if err := durable.MakeDir(dir); err != nil && !store.IsReadOnly(err) {
-			return o, err
-		}
+	if path != "" && o.Pins == nil {
+		_ = durable.MakeDir(dir) // Signed names protect a client that can save nothing.
 	}
 	hasState := path != "" && credentials.HasState(path)
 	if !hasState {
@@ -139,12 +136,6 @@ func (o Options) mergeState(path string) (_ Options, err error) {
 	}
 	o.Pins = new(Pins)
 	return o, o.Pins.store.OpenCarried(o.source.Current().Parts, host)
-}
-
-// enforcesNames reports whether the client's certificate makes it refuse unsigned names.
-func (o *Options) enforcesNames() bool {
-	m, _ := o.certificate.Membership()
-	return m != nil && !m.Enforced.IsZero()
 }
 
 // presentScopes returns the scopes of the other organisations that the client trusts at present.

@@ -24,8 +24,8 @@ func (h directoryHost) Now() time.Time { return h.c.now() }
 
 func (h directoryHost) Identity() *envelope.Identity { return h.c.identity() }
 
-func (h directoryHost) Membership() (*org.Membership, error) {
-	return h.c.opts.certificate.Membership()
+func (h directoryHost) Membership() (*org.Membership, *Error) {
+	return h.c.opts.certificate.RequiredMembership()
 }
 
 func (h directoryHost) Scopes() []names.Scope { return h.c.opts.presentScopes() }

@@ -55,6 +55,7 @@ func (s *signer) title(subject, resource string, lasts time.Duration) []byte {
 // start connects a member of the organisation that has nothing but its identity and its certificate.
 func (s *signer) start(id *envelope.Identity, change ...func(*Options)) *Client {
 	o := s.f.options(s.t, id.Name())
+	s.f.enrol(id)
 	o.Identity, o.Certificate = id, new(s.f.ca.Issue("svc/"+id.Name(), s.Unit()))
 	for _, f := range change {
 		f(&o)
@@ -139,7 +140,7 @@ func TestMissingStatementIsNoFallback(t *testing.T) {
 		f.showOnly(p.bobName, p.title[:40])
 		wantUnsealed(t, f, p.start(p.alice), "box", "has no signed title")
 
-		f.showOnly(p.bobName, p.title)
+		f.showOnly(p.aliceName, p.bobName, p.title)
 		for _, code := range []wire.Code{wire.CodeUnsupported, wire.CodeNotFound, wire.CodeUnavailable} {
 			f.onRequest(func(r *fakeRequest) (what fault) {
 				if r.t == wire.TypeStatementList {
@@ -154,7 +155,6 @@ func TestMissingStatementIsNoFallback(t *testing.T) {
 	})
 }
 
-// Without enforcement, TestTwoTruthsAtFirstContact has the node read the first message.
 func TestNoTwoTruthsForSignedNames(t *testing.T) {
 	withSigned(t, func(t *testing.T, f *fakeCluster, p *signedPair) {
 		carol := newIdentity(t, "carol")
@@ -176,7 +176,7 @@ func TestEmptyClientAcceptsOnlySignedSenders(t *testing.T) {
 		if pins, _ := p.bob.opts.Pins.List(); len(pins) > 0 {
 			t.Errorf("pinned: %v", pins)
 		}
-		mustSend(t, f.host(t, p.alice), "box", "from a client that knows no organisation")
+		mustSend(t, f.host(t, p.alice), "box", "x")
 		if m := wantTrust(t, p.bob, TrustNew); !m.Signed || m.SenderKey != p.alice.PublicKey() {
 			t.Errorf("%+v", m)
 		}
@@ -244,7 +244,7 @@ func TestReplacedKeyStaysReplaced(t *testing.T) {
 			t.Fatal("the pin has not moved")
 		}
 		f.replace(old, f.incarn)
-		f.showOnly(p.bobName, p.title)
+		f.showOnly(p.aliceName, p.bobName, p.title)
 		f.usurp(t, p.bob, "box", stolen)
 		if _, err := p.start(p.alice, samePins).Send(t.Context(), "box", nil); err == nil {
 			t.Fatal("the stolen key is back")
@@ -283,14 +283,14 @@ func TestOrganisationsKeepToTheirScopes(t *testing.T) {
 
 func TestNodeCannotAddASubscriber(t *testing.T) {
 	withSigned(t, func(t *testing.T, f *fakeCluster, p *signedPair) {
-		p.Enforced = time.Time{} // Topics need titles in any case.
 		alice, spy := p.start(p.alice), f.client(t, "spy")
 		p.name(spy.opts.Identity, year)
 		p.signer.title("bob", "news.>", 2*day)
 		mustCreate(t, p.bob, "news.bob")
 		mustCreate(t, p.bob, "news.taken")
 		mustCreate(t, spy, "news.spy")
-		mustSend(t, alice, "news.spy", "this pins the spy")
+		surely(alice.opts.Pins.Check("spy", spy.opts.Identity.PublicKey()))
+		succeeds(t, alice.opts.Pins.CheckOwner("news.spy", "spy"))
 		f.usurp(t, p.bob, "news.taken", newIdentity(t, "bob"))
 		publish := func(recipients, skipped string, opts ...SendOption) error {
 			t.Helper()
@@ -306,11 +306,14 @@ func TestNodeCannotAddASubscriber(t *testing.T) {
 		f.change(func() { f.boxes["news.spy"].owner = "bob" })
 		publish("news.bob news.taken", "news.spy")
 		stored := func(name string) int { return len(f.boxes[name].messages) }
-		if n := stored("news.spy") + stored("news.taken") + stored("box"); n != 1 {
-			t.Fatalf("%d copies have gone astray", n-1)
+		if n := stored("news.spy") + stored("news.taken") + stored("box"); n != 0 {
+			t.Fatalf("%d copies have gone astray", n)
 		}
 		f.change(func() { f.boxes["news.spy"].owner = "spy" })
 		publish("news.bob news.spy news.taken", "", AllowOwners("spy"))
+		if stored("news.spy") > 0 {
+			t.Fatal("a named owner has got a copy without a title")
+		}
 
 		time.Sleep(3 * day) // The node retains bob, but only until the title expires.
 		if err := publish("news.bob news.taken", "news.spy"); !errs.Is(err, CodeKeyChanged) {
@@ -351,4 +354,22 @@ func TestOrganisationsFile(t *testing.T) {
 			t.Errorf("with %q: %v", change[1], err)
 		}
 	}
+}
+
+// A question can name any mailbox and any key for its answer. That gives nobody a mailbox without a title.
+func TestAnswersGiveNoMailboxAway(t *testing.T) {
+	withSigned(t, func(t *testing.T, f *fakeCluster, p *signedPair) {
+		mallory := p.start(newIdentity(t, "mallory"))
+		p.name(mallory.opts.Identity, year)
+		for name, key := range map[string][32]byte{"alice.a": {}, "alice.b": mallory.opts.Identity.PublicKey()} {
+			mustCreate(t, mallory, name)
+			surely(mallory.Send(t.Context(), "box", []byte("?"), ReplyToOther(name, key)))
+			question := receiveBody(t, p.bob, "?")
+			if _, err := question.Reply(t.Context(), nil); !errs.Is(err, CodeKeyChanged) {
+				t.Errorf("the reply to %s: %v", name, err)
+			}
+			wantUnsent(t, p.bob, name, CodeKeyChanged)
+			succeeds(t, question.Ack(t.Context()))
+		}
+	})
 }

@@ -100,9 +100,8 @@
 // the owner's identity. If you keep them only on your hosts instead ([KeysSetting]), all receivers of the mailbox must
 // share one [KeyStore], and losing it makes the messages unreadable.
 //
-// Where signed names are enforced, the client accepts only the senders and mailbox owners that the organisation has
-// signed. Otherwise it pins the key of each on first use; see [Pins]. It refuses a different key unless the pinned key
-// has signed it or you accept it. Verify a changed key with its owner before you accept it.
+// The client accepts only the senders and mailbox owners that the organisation in its certificate has signed. It also
+// remembers their keys, so that no node can bring back a replaced one; see [Pins].
 //
 // # Administration
 //

@@ -24,6 +24,8 @@ type storedExport struct {
 	file   []byte
 	as     Options
 	blocks [][]byte // kind and payload of each
+
+	verifies bool // Only the messages of pinned senders open.
 }
 
 func surely[T any](v T, err error) T {
@@ -48,7 +50,7 @@ func loadExport(t testing.TB) *storedExport {
 
 // unpack returns the bodies, with the code of the error for those that do not open.
 func (s *storedExport) unpack(t *testing.T, file []byte) (got string, err error) {
-	err = Unpack(t.Context(), s.as, bytes.NewReader(file), TransferOptions{}, func(m *Unpacked) error {
+	err = Unpack(t.Context(), s.as, bytes.NewReader(file), TransferOptions{Unverified: !s.verifies}, func(m *Unpacked) error {
 		if got += string(m.Body); m.Err != nil {
 			got += string(errs.As(m.Err).Code)
 		}
@@ -72,6 +74,22 @@ func TestStoredExportOpens(t *testing.T) {
 	s := loadExport(t)
 	if got, err := s.unpack(t, s.file); got != "one;two;" || err != nil {
 		t.Fatalf("%q, %v", got, err)
+	}
+}
+
+func TestUnpackWithoutAnOrganisationNeedsPins(t *testing.T) {
+	s := loadExport(t)
+	s.as.Pins = NewPins()
+	var sender Unpacked
+	succeeds(t, Unpack(t.Context(), s.as, bytes.NewReader(s.file), TransferOptions{Unverified: true},
+		func(m *Unpacked) error { sender = *m; return nil }))
+	s.verifies = true
+	if got, err := s.unpack(t, s.file); got != "key_changed;key_changed;" || err != nil {
+		t.Fatalf("without a pin: %q, %v", got, err)
+	}
+	surely(s.as.Pins.Check(sender.Sender, sender.SenderKey))
+	if got, err := s.unpack(t, s.file); got != "one;two;" || err != nil {
+		t.Fatalf("with a pin: %q, %v", got, err)
 	}
 }
 

@@ -29,6 +29,7 @@ type fakeCluster struct {
 
 	id      [16]byte
 	ca      *fixture.CA
+	home    *carelessOrganisation
 	groups  int
 	tcp     bool
 	sink    bool // sends are answered and forgotten
@@ -43,7 +44,8 @@ type fakeCluster struct {
 	boxes       map[string]*fakeBox
 	origins     map[[16]byte]wire.Origin // by session
 	grants      []wire.Grant
-	signed      [][]byte // the statements with which nodes answer every lookup
+	signed      [][]byte      // the statements with which nodes answer every lookup, besides those of home
+	findRenewal func() []byte // returns the renewed certificate for any client, or nil
 	limits      wire.Limits
 	skew        time.Duration
 	ttl         time.Duration
@@ -134,7 +136,8 @@ func makeFake(nodes int, tcp bool) *fakeCluster {
 		},
 	}
 	rand.Read(f.id[:])
-	f.ca = fixture.NewCA(f.id)
+	f.ca, f.home = fixture.NewCA(f.id), newCarelessOrganisation()
+	f.findRenewal = func() []byte { return nil }
 	for i := range nodes {
 		f.addNode(fmt.Sprintf("n%d", i+1))
 	}
@@ -149,7 +152,7 @@ func (f *fakeCluster) addNode(id string) *fakeNode {
 	pair := f.ca.Issue("node/" + id)
 	n.config = &tls.Config{
 		MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{pair}, ClientAuth: tls.RequireAndVerifyClientCert,
-		ClientCAs: f.ca.Pool, NextProtos: []string{wire.ALPN}, SessionTicketsDisabled: true,
+		ClientCAs: f.ca.Pool, NextProtos: []string{wire.ALPN, wire.RenewalALPN}, SessionTicketsDisabled: true,
 		DynamicRecordSizingDisabled: true,
 	}
 	if f.tcp {
@@ -343,6 +346,11 @@ func (c *fakeConn) read() {
 	uri := c.tls.ConnectionState().PeerCertificates[0].URIs[0]
 	c.principal = strings.TrimPrefix(uri.Path, "/svc/")
 	t, request, payload, err := frames.Next()
+	if err == nil && t == wire.TypeCertificateGet {
+		var renewal []byte
+		c.node.f.change(func() { renewal = c.node.f.findRenewal() })
+		c.tls.Write(wire.AppendFrame(nil, request, &wire.CertificateGetReply{Certificate: renewal}))
+	}
 	if err != nil || t != wire.TypeHello {
 		return
 	}
@@ -479,7 +487,8 @@ func (f *fakeCluster) options(t testing.TB, name string) Options {
 }
 
 func (f *fakeCluster) optionsFor(name string, id *envelope.Identity, keys *KeyStore) Options {
-	certificate := f.ca.Issue("svc/" + name)
+	f.enrol(id)
+	certificate := f.ca.Issue("svc/"+name, f.home.Unit())
 	o := Options{
 		Nodes: map[string]string{}, Cluster: hex.EncodeToString(f.id[:]), CA: f.ca.Pool, Certificate: &certificate,
 		Identity: id, KeyStore: keys, Name: "test", Dial: f.dial, lookEvery: f.lookEvery,

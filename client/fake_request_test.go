@@ -37,7 +37,7 @@ func (c *fakeConn) do(request uint32, m wire.Message) wire.Message {
 	case *wire.MailboxEnsure:
 		return c.ensure(m)
 	case *wire.StatementList:
-		return &wire.StatementListReply{Statements: f.signed}
+		return &wire.StatementListReply{Statements: append(f.home.answerLookup(c.principal, m), f.signed...)}
 	case *wire.MailboxList:
 		if m.Topic() != "" { // This node lists more than it was asked for.
 			reply := new(wire.MailboxListReply)

@@ -103,7 +103,7 @@ func (r *recipient) tryQueueCopy(ctx *names.Remembered) bool {
 		if session.mailbox.ID != r.listed.id || topic.checkListed(ctx, r.name, r.listed) != nil {
 			return false
 		}
-		if _, err := topic.admitOwner(ctx, session.owner, r.name); err != nil {
+		if err := topic.admitOwner(ctx, session.owner, r.name); err != nil {
 			return false
 		}
 	}
@@ -168,15 +168,14 @@ func (r *recipient) chooseForm(known *resolved) {
 	r.shared = known.Forms&OpensShared != 0 && !r.plain
 }
 
-// findSession returns a session whose owner may get the message. It calls first, unless that is nil, once no other
-// owner can be pinned.
+// findSession returns a session whose owner may get the message. It calls first, unless that is nil, before it
+// fetches the keys.
 func (r *recipient) findSession(ctx context.Context, first func() error) (*sendSession, error) {
 	topic := r.of.topic
 	if topic != nil {
 		if err := topic.checkListed(ctx, r.name, r.listed); err != nil {
 			return nil, err // The mailbox is skipped before its keys are fetched.
 		}
-		defer topic.guardPins(ctx, r.box)()
 	}
 	if first != nil {
 		if err := first(); err != nil {
@@ -191,11 +190,11 @@ func (r *recipient) findSession(ctx context.Context, first func() error) (*sendS
 	if err != nil || topic == nil {
 		return session, err
 	}
-	_, err = topic.admitOwner(ctx, session.owner, r.name)
+	err = topic.admitOwner(ctx, session.owner, r.name)
 	if errors.Is(err, pinstore.ErrLapsed) { // The organisation no longer vouches for that key, so look for a new one.
 		r.box.markOutdated(session.mailbox)
 		if session, err = r.box.fetchSession(ctx); err == nil {
-			_, err = topic.admitOwner(ctx, session.owner, r.name)
+			err = topic.admitOwner(ctx, session.owner, r.name)
 		}
 	}
 	switch {

@@ -25,6 +25,10 @@ type importer struct {
 	contents *export.Contents
 	before   uint64 // what through was when this import began
 
+	ring     *keystore.Ring    // the private keys of the exported mailbox
+	sessions map[[16]byte]bool // those whose senders were looked at
+	senders  map[namedKey]bool
+
 	dead map[MessageID][]uint64 // the dead letters of the mailbox that the export has not matched so far
 }
 
@@ -41,6 +45,7 @@ func (in *importer) prepare(whole context.Context) error {
 	if err != nil {
 		return err
 	}
+	in.ring, in.sessions, in.senders = ring, map[[16]byte]bool{}, map[namedKey]bool{}
 	if err = in.claimMailbox(ctx); errs.Is(err, CodeMailboxGone) {
 		if err = in.createMailbox(ctx); err == nil {
 			err = in.claimMailbox(ctx)

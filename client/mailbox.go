@@ -64,7 +64,6 @@ type mailbox struct {
 	patientCopies, hastyCopies *Sender // see copySender
 
 	seenLabels *seenLabels
-	topics     []*subscribers // of the calls of Publish in progress; see subscribers.guardPins
 }
 
 func newMailbox(c *Client, name string) *mailbox {
@@ -134,6 +133,9 @@ func (b *mailbox) fetchRecord(ctx context.Context) (*resolved, error) {
 	}
 	conn, err := b.c.transport.LeaderOf(ctx, group)
 	if err != nil {
+		return nil, err
+	}
+	if err := b.c.transport.RequireOrganisation(ctx); err != nil {
 		return nil, err
 	}
 	before, err := b.newestRecord()
@@ -316,13 +318,18 @@ func (b *mailbox) openSession(ctx context.Context) (*sendSession, error) {
 		return nil, known.Signer.Namesake()
 	}
 	if known.Signer != nil { // A node that stops answering must not make a statement last longer.
-		if _, err := b.c.directory.CheckOwner(ctx, known.Signer, b.name, false); err != nil {
+		if _, err := b.c.directory.CheckOwner(ctx, known.Signer, b.name); err != nil {
 			return nil, err
 		}
 	}
 	keyEnds, refused := b.c.self.CheckSendingKey(ctx)
 	if refused != nil {
 		return nil, refused
+	}
+	if !b.c.standsIn {
+		if err := b.c.directory.CheckOwnSignature(ctx, known.Signer); err != nil {
+			return nil, err
+		}
 	}
 	known, err := b.keys.RenewForSend(ctx, known)
 	if err != nil {
@@ -448,19 +455,12 @@ func (b *mailbox) acceptRecord(ctx context.Context, next *resolved, before *pins
 // pinOwner compares the owner of a key record with what its organisation has signed, and with the pins. It pins what
 // is new: owner, key and record.
 func (b *mailbox) pinOwner(ctx context.Context, next *resolved) error {
-	claim, err := b.admitOwner(ctx, next.Signer)
+	claim, err := b.c.directory.CheckOwner(ctx, next.Signer, b.name)
 	if err != nil {
 		return err
 	}
 	claim.Cluster, claim.Me, claim.KnownOnly = b.c.opts.Cluster, b.c.self.Name(), b.c.opts.KnownOnly
 	claim.Wanted, claim.Asker = b.wanted.Load(), b.c.askers.findOwner(b.name)
-	untitled, err := b.c.directory.AddTitleAtHome(ctx, &claim)
-	if err != nil {
-		return err
-	}
-	before := b.cachedView() // No reply is waiting while a session is renewed.
-	claim.ReplyOnly = untitled && (claim.MayAwaitReplies() || before != nil && before.ReplyOnly)
-	next.ReplyOnly = claim.ReplyOnly
 	moves, unsaved, err := b.c.directory.PinOwner(&claim, next.Record, next.Newest)
 	if unsaved != nil {
 		b.c.log.Warn("cannot pin a key record", "error", unsaved)

@@ -252,6 +252,9 @@ func (b *mailbox) prepareReader(ctx context.Context) (*reader, error) {
 	if err != nil {
 		return nil, b.c.explainDenial(b.name, wire.ActionReceive, err)
 	}
+	if err := b.c.transport.RequireOrganisation(ctx); err != nil {
+		return nil, err
+	}
 	if known.Behind && !known.Newest.SameOwner(known.Record) {
 		b.markOutdated(known.Ref)
 		return nil, known.Newest.AwaitsOwner()

@@ -69,6 +69,6 @@ func (c *Client) checkPinned(err error) error {
 
 func (c *Client) logUnpinned(err error) {
 	if err != nil {
-		c.log.Error("cannot pin a sender; its next message will be treated as a first contact", "error", err)
+		c.log.Error("cannot pin a sender", "error", err)
 	}
 }

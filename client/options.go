@@ -77,8 +77,7 @@ type Options struct {
 	Pins *Pins
 	// FallbackPins takes the place of memory if a client with credentials has no Pins and no state directory.
 	FallbackPins *Pins
-	// KnownOnly disables trust on first use: the client refuses senders and mailbox owners that are not already pinned.
-	// See [Pins.Add].
+	// KnownOnly makes the client also refuse the signed senders and mailbox owners that are not pinned; see [Pins.Add].
 	KnownOnly bool
 	// Organisations makes other organisations the authorities for their own names. If it is nil, a context supplies
 	// those of "sealmq trust org add". The client's own organisation is in its certificate.

@@ -7,14 +7,14 @@ import (
 	"github.com/sealmq/sealmq/client/internal/pinstore"
 )
 
-// Pins is a trust store, similar to SSH's known_hosts. It records the key of each identity, and the owner and newest
-// key record of each mailbox. A mailbox owner is pinned before the first message is sealed to it. A sender is pinned
-// when the program first acknowledges one of its messages. After that, a different key is accepted only if the pinned
-// key has signed it or you call [Pins.AcceptKey].
+// Pins records the key of each identity, and the owner and newest key record of each mailbox, so that no node can bring
+// back an earlier one. It also has a person's decisions, such as [Pins.Add] and [Pins.Block]. A signed owner is pinned
+// before the first message is sealed to it, and a signed sender when the program first acknowledges one of its
+// messages. A different key is then accepted only if the pinned key or the organisation has signed it since, or you
+// call [Pins.AcceptKey]. A pin stands in for a signature only on mail from before the cluster's move to signed names.
 //
 // Pins is safe for concurrent use, and several processes can share one pin file. If the file is read-only, new pins are
-// kept in memory only and the client logs a message. A process that starts without pins trusts every key on first use.
-// To prevent that, see [Pins.Add] and [Options.KnownOnly].
+// kept in memory only.
 type Pins struct{ store pinstore.Store }
 
 // OpenPins opens a pin file. If the file does not exist, it is created when the first pin is added, together with
@@ -91,8 +91,8 @@ func (p *Pins) CheckOwner(mailbox, name string) error { return p.store.CheckOwne
 // remove their directory, because the automatic write would create files in it.
 func (p *Pins) Sync() error { return p.store.RetryLocked(p.store.Sync) }
 
-// Add pins a key that you obtained from its owner, which avoids trust on first use. principal is the name in the
-// owner's TLS certificate, and is usually the same as name. An empty principal allows any principal. If a different key
+// Add pins a key that you obtained from its owner. principal is the name in the owner's TLS certificate, and is
+// usually the same as name. An empty principal allows any principal. If a different key
 // is already pinned, Add fails with a *[KeyChangedError]. Use [Pins.AcceptKey] to accept the new key.
 // No organisation can move a pin that Add has set.
 func (p *Pins) Add(name string, key [32]byte, principal string) (added Pin, err error) {
@@ -123,8 +123,8 @@ func (p *Pins) AllowEarlier(name string, key [32]byte, before time.Time) (time.T
 	return p.store.AllowEarlier(name, key, before)
 }
 
-// Remove deletes the pins of the identity and the mailbox with this name. The next contact with either is trusted on
-// first use again.
+// Remove deletes the pins of the identity and the mailbox with this name. The organisation's signatures alone then
+// decide about either.
 func (p *Pins) Remove(name string) error { return p.store.Remove(name) }
 
 // KnownOnly returns the value that was set with [Pins.SetKnownOnly].

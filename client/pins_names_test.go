@@ -93,6 +93,7 @@ func TestNameNeedsItsPrincipal(t *testing.T) {
 		wantRefused(t, connect(t, f.optionsFor("shop", successorOf(t, alice), nil)), bob)
 		o := f.options(t, "shop")
 		o.Identity = newIdentity(t, "payroll")
+		f.enrol(o.Identity)
 		shop := connect(t, o)
 		mustCreate(t, shop, "bait")
 		wantUnsent(t, bob, "bait", CodeKeyChanged)
@@ -192,9 +193,11 @@ func TestKnownOwnerStaysKnown(t *testing.T) {
 			mustCreate(t, bob, name)
 		}
 		mustSend(t, alice, "bob.first", "x")
+		mustSend(t, alice, "bob.next", "x")
 		honest := f.backup()
 		f.usurp(t, bob, "bob.next", mallory)
 		f.usurp(t, bob, "other", mallory)
+		alice = f.restarted(t, alice)
 		wantUnsent(t, alice, "bob.next", CodeKeyChanged)
 		wantUnsent(t, alice, "other", CodeKeyChanged, Owner("bob"))
 		wantUnsent(t, alice, "bob.first", CodeKeyChanged, Owner("carol"))
@@ -339,23 +342,6 @@ func TestLiesAboutAMailbox(t *testing.T) {
 	})
 }
 
-// A node tells the owner the truth, and a sender without pins something else. Only their fingerprints show it.
-func TestTwoTruthsAtFirstContact(t *testing.T) {
-	withPair(t, func(t *testing.T, f *fakeCluster, alice, bob *Client) {
-		honest, forged := f.backup(), newIdentity(t, "bob")
-		f.usurp(t, bob, "box", forged)
-		mustSend(t, alice, "box", "the node reads this")
-		if pin, _, _ := alice.opts.Pins.Lookup("bob"); pin.Key != forged.PublicKey() {
-			t.Errorf("%+v", pin)
-		}
-		careful := f.client(t, "carol")
-		careful.opts.Pins.Add("bob", bob.opts.Identity.PublicKey(), "bob")
-		wantUnsent(t, careful, "box", CodeKeyChanged)
-		f.replace(honest, f.incarn)
-		wantUnsent(t, f.restarted(t, alice), "box", CodeKeyChanged) // the first honest answer ends it
-	})
-}
-
 // A node leaves a message out and repeats another. Only the id shows the second, and nothing the first.
 func TestNodesCanDropAndRepeat(t *testing.T) {
 	withPair(t, func(t *testing.T, f *fakeCluster, alice, bob *Client) {
@@ -400,21 +386,6 @@ func TestImportedMessagesOfAFormerKey(t *testing.T) {
 	})
 }
 
-// Whichever key a question names, the answer does not make the asker the owner of a known partner's next mailbox.
-func TestAnswersGiveNoMailboxAway(t *testing.T) {
-	withPair(t, func(t *testing.T, f *fakeCluster, alice, bob *Client) {
-		mallory := f.client(t, "mallory")
-		mustCreate(t, alice, "alice.first")
-		mustSend(t, bob, "alice.first", "x")
-		for name, key := range map[string][32]byte{"alice.a": {}, "alice.b": mallory.opts.Identity.PublicKey()} {
-			mustCreate(t, mallory, name)
-			mallory.Send(t.Context(), "box", []byte("?"), ReplyToOther(name, key))
-			receiveBody(t, bob, "?").Reply(t.Context(), nil)
-			wantUnsent(t, bob, name, CodeKeyChanged)
-		}
-	})
-}
-
 // newIdentity creates an identity that claims a name.
 func newIdentity(t *testing.T, name string) *envelope.Identity {
 	t.Helper()
@@ -447,6 +418,7 @@ func (f *fakeCluster) usurp(t *testing.T, owner *Client, name string, by *envelo
 	}
 	r := mailboxkeys.NextRecord(name, box.cachedView(), []envelope.EpochPublic{key.Public()}, now,
 		envelope.PolicySealed)
+	f.enrol(by)
 	f.show(t, r, by)
 	f.change(func() { f.boxes[name].owner = by.Name() })
 }
@@ -474,25 +446,6 @@ func TestOwnMailboxIsNotTakenOver(t *testing.T) {
 		if _, err := f.restarted(t, bob).Send(t.Context(), "box", []byte("2")); !errs.Is(err, CodeKeyChanged) {
 			t.Errorf("with another identity called %s as the owner: %v", name, err)
 		}
-	}
-}
-
-// An answer is sealed to the identity that asked, even if the mailbox for answers is new to the sender.
-func TestAnswersAreSealedToWhoeverAsked(t *testing.T) {
-	f := newFake(t, 1)
-	alice, bob := f.client(t, "alice"), f.client(t, "bob")
-	mustCreate(t, alice, "questions")
-	mustCreate(t, bob, "answers")
-	if _, err := bob.Send(t.Context(), "questions", []byte("?"), ReplyTo("answers")); err != nil {
-		t.Fatal(err)
-	}
-	ms, err := alice.Receive(t.Context(), "questions")
-	if err != nil || len(ms) != 1 {
-		t.Fatalf("%d messages, %v", len(ms), err)
-	}
-	f.usurp(t, bob, "answers", newIdentity(t, "mallory"))
-	if _, err := alice.Send(t.Context(), ms[0].ReplyTo, []byte("!")); !errs.Is(err, CodeKeyChanged) {
-		t.Errorf("the nodes say that the mailbox is mallory's: %v", err)
 	}
 }
 

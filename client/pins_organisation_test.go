@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -35,6 +33,7 @@ func TestOrganisationNeedsConsentToMoveAPin(t *testing.T) {
 		"made without the organisation, whatever its dates are": func(t *testing.T, p *signedPair) *Pins {
 			alice := p.f.host(t, p.alice)
 			mustSend(t, alice, "box", "x")
+			succeeds(t, alice.opts.Pins.store.NoteArrival(t.Context()))
 			return alice.opts.Pins
 		},
 		"made earlier by an older client": func(t *testing.T, p *signedPair) *Pins {
@@ -74,6 +73,7 @@ func TestOrganisationInventsNoSenderForAnOlderPin(t *testing.T) {
 	withSigned(t, func(t *testing.T, f *fakeCluster, p *signedPair) {
 		before := f.host(t, p.bob.opts.Identity)
 		exchange(t, f.host(t, p.alice), before)
+		succeeds(t, before.opts.Pins.store.NoteArrival(t.Context()))
 		former, present := newIdentity(t, "alice"), newIdentity(t, "alice")
 		p.name(former, year)
 		p.name(present, year)
@@ -103,15 +103,15 @@ func TestUnmarkedPinMayBeAnAcceptance(t *testing.T) {
 	})
 }
 
-func TestNamedSubscriberNeedsASignedNameOrAPin(t *testing.T) {
+func TestNamedSubscriberFailsWithoutATitle(t *testing.T) {
 	withSigned(t, func(t *testing.T, f *fakeCluster, p *signedPair) {
-		p.Enforced = time.Time{}
 		alice, carol := p.start(p.alice), f.client(t, "carol")
 		mustCreate(t, p.bob, "news.bob")
 		mustCreate(t, carol, "news.carol")
-		publish := func(from *Client, want string) {
+		surely(alice.opts.Pins.Add("carol", carol.opts.Identity.PublicKey(), "carol"))
+		publish := func(want string) {
 			t.Helper()
-			got, err := from.Publish(t.Context(), "news.>", nil, AllowOwners("bob", "carol"))
+			got, err := alice.Publish(t.Context(), "news.>", nil, AllowOwners("bob", "carol"))
 			var refused []FanoutResult
 			for _, r := range got.Recipients {
 				if errs.Is(r.Err, CodeKeyChanged) {
@@ -122,75 +122,10 @@ func TestNamedSubscriberNeedsASignedNameOrAPin(t *testing.T) {
 				t.Fatalf("refused %q, want %q: %v", mailboxesOf(refused), want, err)
 			}
 		}
-		publish(alice, "news.carol")
-		publish(alice, "news.carol") // The first attempt has pinned nothing.
-		_, err := alice.opts.Pins.Add("carol", carol.opts.Identity.PublicKey(), "carol")
-		succeeds(t, err)
-		publish(alice, "")
-
-		var warnings atomic.Int32
-		o := f.options(t, "dora")
-		o.OnEvent = func(e Event) {
-			if e.Kind == EventWarning && strings.Contains(e.Err.Error(), "first contact") {
-				warnings.Add(1)
-			}
-		}
-		dora := connect(t, o)
-		publish(dora, "")
-		if dora.Close(); warnings.Load() != 2 {
-			t.Errorf("%d warnings without an organisation", warnings.Load())
-		}
-
-		f.usurp(t, p.bob, "news.bob", newIdentity(t, "bob"))
-		publish(p.start(p.alice), "news.bob news.carol")
-	})
-}
-
-func TestOwnNameImpliesTheOwner(t *testing.T) {
-	withSigned(t, func(t *testing.T, f *fakeCluster, p *signedPair) {
-		p.Enforced = time.Time{}
-		alice := p.start(p.alice)
-		mustCreate(t, alice, "alice.first")
-		for _, name := range []string{"alice.jobs", "alice.named", "alice.titled", "alice.news.bob"} {
-			mustCreate(t, p.bob, name)
-		}
-		p.signer.title("bob", "alice.titled", year)
-		wantUnsent(t, alice, "alice.jobs", CodeKeyChanged)
-		mustSend(t, alice, "alice.titled", "x")
-		_, err := alice.Send(t.Context(), "alice.named", nil, Owner("bob"))
-		succeeds(t, err)
-		_, err = alice.Publish(t.Context(), "alice.news.*", nil, AllowOwners("bob"))
-		succeeds(t, err)
-	})
-}
-
-func TestReplyUnderOwnNameGivesNoMailboxAway(t *testing.T) {
-	withSigned(t, func(t *testing.T, f *fakeCluster, p *signedPair) {
-		p.Enforced = time.Time{}
-		alice, bob := p.start(p.alice), p.start(p.bob.opts.Identity)
-		mustCreate(t, alice, "alice.requests")
-		mustCreate(t, bob, "alice.replies.bob")
-		_, err := bob.Send(t.Context(), "alice.requests", nil, ReplyTo("alice.replies.bob"))
-		succeeds(t, err)
-		requests, err := alice.Receive(t.Context(), "alice.requests")
-		succeeds(t, err)
-		_, err = alice.DescribeMailbox(t.Context(), "alice.replies.bob")
-		succeeds(t, err)
-		other := p.start(p.alice, usingPins(alice.opts.Pins))
-		for range 70 { // The sessions are renewed meanwhile.
-			_, err = requests[0].Reply(t.Context(), nil)
-			succeeds(t, err)
-			_, err = other.Send(t.Context(), "alice.replies.bob", nil, Answering(requests[0]))
-			succeeds(t, err)
-			time.Sleep(time.Minute)
-		}
-		wantUnsent(t, alice, "alice.replies.bob", CodeKeyChanged)
-		wantUnsent(t, other, "alice.replies.bob", CodeKeyChanged)
-		if owner, err := alice.opts.Pins.store.OwnerOf("alice.replies.bob"); owner != "" || err != nil {
-			t.Fatalf("the replies have pinned the owner %q: %v", owner, err)
-		}
-		_, err = alice.Publish(t.Context(), "alice.replies.*", nil, AllowOwners("bob"))
-		succeeds(t, err)
-		mustSend(t, other, "alice.replies.bob", "the owner was named")
+		publish("news.bob news.carol")
+		p.signer.title("*", "news.>", year)
+		publish("news.carol")
+		p.name(carol.opts.Identity, year)
+		publish("")
 	})
 }

@@ -349,10 +349,14 @@ func (r *reader) longestTTL() time.Duration {
 
 // refuseSender returns the refusal for a message whose sender was not accepted. An untrusted sender's message is
 // rejected with a delay that doubles, so forged messages die after some days, and a person has that long to correct a
-// mistake. After any other error, the message is released.
+// mistake. After any other error, the message is released. So it is before the cluster's move to signed names, which
+// may take longer than those days.
 func refuseSender(err *Error, attempt int) *refusal {
 	if err.Code != CodeKeyChanged {
 		return newRefusal(err, wire.NackRelease, 0)
+	}
+	if errors.Is(err, pinstore.ErrBeforeMove) {
+		return newRefusal(err, wire.NackRelease, refusedDelay)
 	}
 	return newRefusal(err, wire.NackReject, doublingDelay(attempt))
 }

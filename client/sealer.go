@@ -119,9 +119,6 @@ func (s *sealer) makeHeader(p *Pending, session *sendSession, here time.Time) ([
 	p.session = session
 	p.header.Type, p.header.Flags = wire.BodySealed, session.flags
 	p.header.NotAfterMinutes = uint32(now.Add(session.ttl).Unix() / 60)
-	if session.replyOnly && p.extra.requiredOwner() == nil {
-		return nil, session.owner.OnlyForReplies()
-	}
 	if p.extra != nil {
 		if err := cmp.Or(p.extra.step.checkSession(session), p.extra.binding.checkSession(session)); err != nil {
 			return nil, err
@@ -207,7 +204,6 @@ type sendSession struct {
 	flags       wire.HeaderFlags
 	over        atomic.Bool // the mailbox no longer uses it: senders must ask for another
 	strict      bool        // the mailbox has order=strict
-	replyOnly   bool        // see pinstore.OwnerClaim
 	envelope.SendSession
 	mailbox wire.MailboxRef
 	owner   *pinstore.Claim
@@ -234,7 +230,7 @@ func openEpoch(id *envelope.Identity, to *resolved, epoch uint32, now time.Time,
 ) (*sendSession, error) {
 	s := &sendSession{mailbox: to.Ref, ttl: to.TTL, form: envelope.FormPadded, flags: wire.HeaderPadded}
 	s.incarnation, s.owner, s.strict = to.Incarnation, to.Signer, to.Strict
-	s.replyOnly, s.sender = to.ReplyOnly, id
+	s.sender = id
 	s.storedTTL = min(cmp.Or(to.ShortTTL, to.TTL), to.TTL)
 	if err := s.Open(id, to.Record, epoch, now, lasts); err != nil {
 		return nil, err

@@ -89,8 +89,6 @@ func (p *Pending) classifyFailure(e *Error, box *mailbox, s *sendSession) sendDe
 		d.retry, d.repair, p.rechecked = retryNow, repairResolve, true // the mailbox's TTL may have been raised
 	case e.Code == CodeKeyChanged && !p.rechecked && o.requiredOwner() != nil && o.owner.Name == s.owner.Name:
 		d.retry, d.repair, p.rechecked = retryNow, repairResolve, true // the owner may have a new key
-	case e.Code == CodeKeyChanged && !p.rechecked && s.replyOnly:
-		d.retry, d.repair, p.rechecked = retryNow, repairResolve, true // the owner may have a title or a pin by now
 	case errors.Is(e, errOtherTarget) && !p.rechecked:
 		d.retry, d.repair, p.rechecked = retryNow, repairResolve, true // the session may be the outdated one
 	case e.Code == CodeClockSkew && !p.rechecked:

@@ -219,8 +219,7 @@ func Then(f func(Sent, error)) SendOption {
 }
 
 // Owner requires that the identity with the given name owns the mailbox. Otherwise the message is not sent, and fails
-// with [CodeKeyChanged]. If the name is already pinned or is the client's own, the client does not have to rely on
-// trust on first use for a mailbox that it has not seen before.
+// with [CodeKeyChanged]. Use it if several services have a title for the mailbox.
 func Owner(name string) SendOption {
 	return func(p *Pending) { p.options().owner = &pinstore.Expected{Name: name} }
 }

@@ -40,9 +40,7 @@ func (r *reader) acceptSender(ctx context.Context, m *Message, s *acceptedSessio
 	m.Sender, m.SenderKey, m.Principal, m.Trust = s.sender.Name, s.sender.Key, s.sender.Principal, j.Trust
 	m.session, m.Signed = s, j.Signed
 	if !j.Until.IsZero() && !r.wasStoredBy(m, j.Until, now) {
-		if j.Late == nil {
-			m.Trust = TrustNew
-		} else if err := r.noteImport(ctx, m); err != nil {
+		if err := r.noteImport(ctx, m); err != nil {
 			return err
 		} else if !r.wasStoredBy(m, j.Until, now) {
 			return j.Late

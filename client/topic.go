@@ -6,12 +6,10 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/pace"
 	"github.com/sealmq/sealmq/client/internal/pinstore"
-	"github.com/sealmq/sealmq/client/internal/transport"
 )
 
 // Published is the result of [Client.Publish]. Both lists are sorted by mailbox.
@@ -24,11 +22,8 @@ type Published struct {
 	Skipped []FanoutResult
 }
 
-// AllowOwners lets [Client.Publish] also send to the matching mailboxes of these identities, even if they have no
-// signed title. A client that enforces signed names still needs a title.
-//
-// If the client's certificate names an organisation, such an owner needs a signed name or an earlier pin. Otherwise its
-// copy fails with [CodeKeyChanged]. Without an organisation, a first contact works, and causes an [EventWarning].
+// AllowOwners names owners that [Client.Publish] must not skip. If one of them lacks a signed name, or a title for a
+// matching mailbox, its copy fails with [CodeKeyChanged].
 func AllowOwners(names ...string) SendOption {
 	return func(p *Pending) { p.options().allowed = append(slices.Clip(p.options().allowed), names...) }
 }
@@ -41,8 +36,8 @@ func RequireAll() SendOption { return func(p *Pending) { p.options().requireAll 
 // send. A consumer subscribes by creating such a mailbox, and gets every message that is published after that.
 //
 // The nodes list the mailboxes, so a node can omit a subscriber, but it cannot add one. A copy goes only to an owner
-// that has a signed name and an unexpired title for its mailbox, to one that is named with [AllowOwners], and to the
-// client itself. "sealmq grant add NAME manage PATTERN" signs such a title.
+// that has a signed name and an unexpired title for its mailbox, and to the client itself.
+// "sealmq grant add NAME manage PATTERN" signs such a title.
 //
 // Publish fails with [CodeNotFound] if no mailbox matches, with [CodeKeyChanged] if it has to skip all of them, and
 // with [CodeTooLarge] if more than 1,000 match. It has then sent nothing. Otherwise it works like [Client.Fanout], and
@@ -94,7 +89,7 @@ func (c *Client) publish(ctx context.Context, topic string, body []byte, opts []
 		if leftOut {
 			c.reportSkip(r)
 		}
-		if leftOut && !requireAll && !errors.Is(r.Err, pinstore.ErrLapsed) {
+		if leftOut && !requireAll && !f.topic.mustFail(r.Err) {
 			p.Skipped = append(p.Skipped, r)
 		} else {
 			p.Recipients = append(p.Recipients, r)
@@ -114,7 +109,7 @@ type Subscriber struct {
 
 // Subscribers lists the mailboxes to which [Client.Publish] would try to send, sorted by name. It fails like Publish if
 // there is none. See [AllowOwners] for allowed. The list is the nodes' word, so check each owner with
-// [Client.BindSubscriber] before you send to it.
+// [Client.Bind] before you send to it.
 func (c *Client) Subscribers(ctx context.Context, topic string, allowed ...string) ([]Subscriber, error) {
 	all, _, err := c.CheckSubscribers(ctx, topic, allowed...)
 	return all, err
@@ -194,58 +189,14 @@ func (s *subscribers) checkListed(ctx context.Context, mailbox string, listed li
 	return s.c.directory.CheckSubscriber(ctx, owner, mailbox)
 }
 
-// guardPins prevents the mailbox from pinning an owner that admitOwner refuses, until done is called.
-func (s *subscribers) guardPins(ctx context.Context, box *mailbox) (done func()) {
-	box.mu.Lock()
-	defer box.mu.Unlock()
-	box.topics = append(box.topics, s)
-	leave := func() {
-		box.mu.Lock()
-		defer box.mu.Unlock()
-		i := slices.Index(box.topics, s)
-		box.topics = slices.Delete(box.topics, i, i+1)
-	}
-	return func() {
-		if ctx.Err() == nil {
-			leave()
-			return
-		}
-		// The requests for a session and its key record outlast the call, and a node can delay its answer.
-		time.AfterFunc(2*transport.FlightTimeout, leave)
-	}
+// admitOwner returns an error unless a copy may be sealed to the owner of a mailbox. A session can outlast its title.
+func (s *subscribers) admitOwner(ctx context.Context, owner *pinstore.Claim, mailbox string) error {
+	_, err := s.c.directory.CheckOwner(ctx, owner, mailbox)
+	return err
 }
 
-// admitOwner returns an error unless a copy may be sealed to the owner of a mailbox.
-func (s *subscribers) admitOwner(ctx context.Context, owner *pinstore.Claim, mailbox string,
-) (pinstore.OwnerClaim, error) {
-	named := slices.Contains(s.allowed, owner.Name)
-	if named {
-		firstContact, err := s.c.directory.CheckNamed(ctx, owner)
-		if err != nil {
-			return pinstore.OwnerClaim{}, err
-		}
-		if firstContact {
-			s.c.warn(mailbox, "the named owner is a first contact, so a node could have supplied its key; compare "+
-				"its fingerprint, which sealmq trust ls shows")
-		}
-	}
-	claim, err := s.c.directory.CheckOwner(ctx, owner, mailbox, !named)
-	claim.Named = named
-	return claim, err
-}
-
-// admitOwner checks an owner before it is pinned, for the client and for each call of Publish that waits for it.
-func (b *mailbox) admitOwner(ctx context.Context, owner *pinstore.Claim) (claim pinstore.OwnerClaim, err error) {
-	b.mu.Lock()
-	topics := slices.Clone(b.topics)
-	b.mu.Unlock()
-	if len(topics) == 0 {
-		return b.c.directory.CheckOwner(ctx, owner, b.name, false)
-	}
-	for _, topic := range topics {
-		if claim, err = topic.admitOwner(ctx, owner, b.name); err != nil {
-			break
-		}
-	}
-	return claim, err
+// mustFail reports whether a subscriber that was refused with err counts as failed, and not as skipped.
+func (s *subscribers) mustFail(err error) bool {
+	refused, isRefusal := errors.AsType[*NameError](err)
+	return errors.Is(err, pinstore.ErrLapsed) || isRefusal && slices.Contains(s.allowed, refused.Name)
 }

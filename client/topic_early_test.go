@@ -36,7 +36,7 @@ func inNewsroom(t *testing.T, test func(n newsroom)) {
 func (n newsroom) publish(opts ...SendOption) (Published, error) {
 	ctx, cancel := context.WithTimeout(n.Context(), 5*time.Second)
 	defer cancel()
-	return n.alice.Publish(ctx, "news.>", []byte("x"), append(opts, AllowOwners("bob"))...)
+	return n.alice.Publish(ctx, "news.>", []byte("x"), opts...)
 }
 
 func (n newsroom) wantRecipients(want string, opts ...SendOption) {

@@ -8,7 +8,6 @@ import (
 
 	"github.com/sealmq/sealmq/client/internal/names"
 	"github.com/sealmq/sealmq/client/internal/pinstore"
-	"github.com/sealmq/sealmq/wire"
 )
 
 // untitledAsked limits the mailboxes without a title that one call asks the cluster about.
@@ -39,12 +38,7 @@ func (c *Client) warnUntitled(ctx context.Context, all []Ensured) {
 		if asked > untitledAsked || !errors.Is(refused, pinstore.ErrUnsigned) {
 			return
 		}
-		if !check.Enforced { // Only the nodes know whether the grant of a publisher matches.
-			if found, _ := c.askSendTroubles(ctx, box.Name); found&wire.TroubleUnsigned == 0 {
-				continue
-			}
-		}
-		const summary = "topics skip the mailbox, and senders that enforce signed names refuse it"
+		const summary = "senders refuse the mailbox, and topics skip it"
 		c.emitThrottled(Event{Kind: EventWarning, Mailbox: box.Name, Err: fmt.Errorf("%s: %w", summary, refused)},
 			summary)
 	}

@@ -69,8 +69,7 @@ func (l *lane) sendToMailbox(rows []*row) error {
 }
 
 func (l *lane) fitsBinding(r *row) bool {
-	return (!r.isCopy || l.binding.Subscriber) &&
-		(r.mailboxID == nil || bytes.Equal(r.mailboxID, l.binding.MailboxID[:]))
+	return r.mailboxID == nil || bytes.Equal(r.mailboxID, l.binding.MailboxID[:])
 }
 
 // renewBinding looks the mailbox up for the lane's next row, and holds the rows that were meant for another mailbox.
@@ -78,11 +77,7 @@ func (l *lane) renewBinding(next *row) (err error) {
 	ctx, stop := context.WithTimeout(l.stopping, requestTimeout)
 	defer stop()
 	l.boundAt = time.Time{}
-	if next.isCopy {
-		l.binding, err = l.client.BindSubscriber(ctx, l.destination, l.Owners...)
-	} else {
-		l.binding, err = l.client.Bind(ctx, l.destination)
-	}
+	l.binding, err = l.client.Bind(ctx, l.destination)
 	switch {
 	case l.checkIncarnation() != nil:
 		return errTermEnded

@@ -42,7 +42,7 @@ type Config struct {
 	Keep   time.Duration // how long sent rows stay
 	Lease  time.Duration // how long a dead replica keeps the others waiting
 	Poll   time.Duration // the pause between two polls
-	Owners []string      // subscribers that need no title; see [client.AllowOwners]
+	Owners []string      // subscribers that must not be skipped; see [client.AllowOwners]
 	// RequireAll makes a topic's row wait instead of skipping a subscriber.
 	RequireAll bool
 	Log        *slog.Logger

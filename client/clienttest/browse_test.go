@@ -10,7 +10,6 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/clienttest"
-	"github.com/sealmq/sealmq/envelope"
 )
 
 func (s *service) peek() []*client.StoredMessage {
@@ -67,12 +66,11 @@ func TestLastErrorsOutlastKeys(t *testing.T) {
 	wantCode(t, ann.Handles("h1.x").Nack(t.Context(), client.Cause(context.Canceled))[0], client.CodeConfig)
 }
 
-// A replay trusts the first key that it sees under a name, even if another is on the same page. A peek pins nobody.
+// A replay pins a sender at its first message, and refuses a namesake on the same page. A peek pins nobody.
 func TestReplayPinsSenders(t *testing.T) {
 	ann, sam := annAndSam(t)
-	o := sam.cluster.Identity("sam")
-	o.Identity = sure(envelope.NewIdentity("sam"))
-	senders := []*client.Client{sam.Client, sam.cluster.Connect(o)}
+	namesake, _ := unsignedService(t, sam.cluster, "sam")
+	senders := []*client.Client{sam.Client, namesake}
 	const each = 100 // enough to be opened in parallel
 	for _, c := range senders {
 		sender := c.Sender("box")
@@ -81,7 +79,7 @@ func TestReplayPinsSenders(t *testing.T) {
 		}
 		sure(0, sender.Flush(t.Context()))
 	}
-	for _, m := range ann.peek() {
+	for _, m := range ann.peek()[:each] {
 		if m.Err != nil || m.Message.Trust != client.TrustNew {
 			t.Fatalf("a peek shows %+v", m)
 		}

@@ -50,9 +50,6 @@ type Options struct {
 	Nodes int
 	// NoGrants creates identities without any permissions, as in production.
 	NoGrants bool
-	// EnforceNames makes clients refuse names that the organisation has not signed, as after "sealmq org enforce". The
-	// Cluster signs the identities and grants that it creates, for a year.
-	EnforceNames bool
 	// Logger receives the logs of the nodes and of the clients that the Cluster creates. If it is nil, the nodes log
 	// problems to the test's output.
 	Logger *slog.Logger

@@ -62,6 +62,7 @@ func TestMoveBetweenClusters(t *testing.T) {
 	o := client.FromContext(fresh.Context).As("billing")
 	dir := sure(client.LoadContext(old.Context)).IdentityDir("billing")
 	o.Identity = sure(client.ReadIdentity(filepath.Join(dir, "identity.key")))
+	o.Pins = sure(client.OpenPins(filepath.Join(dir, "pins.toml"))) // The new organisation never signs shop.
 	moved := sure(client.Connect(ctx, o))
 	defer moved.Close()
 	_, err := moved.Import(ctx, bytes.NewReader(file.Bytes()[:file.Len()-1]), client.TransferOptions{})

@@ -18,7 +18,7 @@ import (
 // The rules themselves have vectors in client/internal/names. These tests show that running clients apply them.
 
 func TestRunningSenderFollowsANewerTitle(t *testing.T) {
-	ann, sam := enforcing(t, client.SignedReceiptsSetting(true))
+	ann, sam := annAndSam(t, client.SignedReceiptsSetting(true))
 	ctx, bob := t.Context(), serviceOf(t, ann.cluster, "bob")
 	sure(sam.CreateMailbox(ctx, "receipts", client.With(client.OpensSetting(client.OpensReceipts))))
 	sam.send("to ann", client.ReceiptTo("receipts"))
@@ -42,7 +42,7 @@ func TestRunningSenderFollowsANewerTitle(t *testing.T) {
 }
 
 func TestSenderReportsAMovedOwnerOnce(t *testing.T) {
-	ann, sam := enforcing(t)
+	ann, sam := annAndSam(t)
 	ctx, bob := t.Context(), serviceOf(t, ann.cluster, "bob")
 	sam.Close()
 	var log bytes.Buffer
@@ -78,7 +78,7 @@ func TestSenderWithAnExpiredNameWarnsAndSends(t *testing.T) {
 	t.Parallel()
 	bubble.Run(t, func(t *testing.T) {
 		simnet.New(t, simnet.Options{})
-		ann, sam := startEnforcing(t)
+		ann, sam := startAnnAndSam(t)
 		signFor := func(lifetime time.Duration) {
 			sam.putStatements(ca.Encode(sure(sam.organisation().SignName("sam", sam.id().PublicKey(), lifetime))))
 		}

@@ -29,8 +29,8 @@ type newsroom struct {
 }
 
 // newNewsroom creates news.ann without a title.
-func newNewsroom(t *testing.T, enforce bool) *newsroom {
-	cluster := clienttest.StartWith(inMemory{t}, clienttest.Options{NoGrants: true, EnforceNames: enforce})
+func newNewsroom(t *testing.T) *newsroom {
+	cluster := clienttest.StartWith(inMemory{t}, clienttest.Options{NoGrants: true})
 	n := &newsroom{
 		T: t, cluster: cluster, signer: sure(ca.OpenOrganisation(caOf(cluster))),
 		events: make(chan client.Event, 100),
@@ -42,9 +42,6 @@ func newNewsroom(t *testing.T, enforce bool) *newsroom {
 	grant := admin.GrantSpec{Subject: "ann", Actions: "manage", Resource: "*.ann"}
 	_, _, err := admin.New(cluster.Admin()).EnsureGrant(t.Context(), grant)
 	sure(0, err)
-	if !enforce {
-		sure(n.ann.CreateMailbox(t.Context(), "private.ann")) // No publisher's grant matches it.
-	}
 	sure(n.ann.CreateMailbox(t.Context(), "news.ann"))
 	return n
 }
@@ -106,29 +103,28 @@ func (n *newsroom) publish(fails bool, opts ...client.SendOption) {
 func TestLifeOfATitleIsSeen(t *testing.T) {
 	testkit.NotInShortRace(t)
 	t.Parallel()
-	for _, enforce := range []bool{false, true} {
-		n := newNewsroom(t, enforce)
-		n.wantEvent("^warning news.ann: .*sealmq org title ann news.ann")
-		n.wantFindings("unsigned.*has no signed title")
-		title := n.upload(n.signer.SignTitle("ann", "news.ann", 9*time.Hour))
-		n.wantFindings(`^\[\]$`)
-		n.cluster.Advance(7 * time.Hour)
-		n.wantFindings("signature_ending.* expires at ")
-		n.cluster.Advance(3 * time.Hour)
-		n.wantFindings("unsigned.*title for the mailbox that expired")
-		n.publish(true)
-		n.wantEvent("^skipped news.ann: .*expired")
+	n := newNewsroom(t)
+	n.wantEvent("^warning news.ann: .*sealmq org title ann news.ann")
+	n.wantFindings("unsigned.*has no signed title")
+	title := n.upload(n.signer.SignTitle("ann", "news.ann", 9*time.Hour))
+	n.wantFindings(`^\[\]$`)
+	n.cluster.Advance(7 * time.Hour)
+	n.wantFindings("signature_ending.* expires at ")
+	n.cluster.Advance(3 * time.Hour)
+	n.wantFindings("unsigned.*title for the mailbox that expired")
+	n.publish(true)
+	n.wantEvent("^skipped news.ann: .*expired")
 
-		sure(0, admin.New(n.cluster.Admin()).WithdrawTitles(t.Context(), ca.Encode(title)))
-		n.wantFindings("unsigned.*has no signed title")
-		n.publish(false)
-		n.publish(true, client.RequireAll())
-	}
+	sure(0, admin.New(n.cluster.Admin()).WithdrawTitles(t.Context(), ca.Encode(title)))
+	n.wantFindings("unsigned.*has no signed title")
+	n.publish(false)
+	n.publish(true, client.RequireAll())
+	n.publish(true, client.AllowOwners("ann"))
 }
 
 func TestAnotherSignedKeyIsSeen(t *testing.T) {
 	t.Parallel()
-	n := newNewsroom(t, false)
+	n := newNewsroom(t)
 	n.upload(n.signer.SignTitle("ann", "*.ann", 0))
 	n.upload(n.signer.SignName("ann", sure(envelope.NewIdentity("ann")).PublicKey(), 0))
 	n.wantFindings("unsigned.*is not the key that the organisation has signed")
@@ -142,7 +138,7 @@ func TestAnotherSignedKeyIsSeen(t *testing.T) {
 func TestRefusedSendsAreSeen(t *testing.T) {
 	testkit.NotInShortRace(t)
 	t.Parallel()
-	n, ctx := newNewsroom(t, true), t.Context()
+	n, ctx := newNewsroom(t), t.Context()
 	n.upload(n.signer.SignTitle("ann", "news.ann", 0))
 	sure(n.shop.Send(ctx, "news.ann", nil))
 	sure(n.ann.SetMailbox(ctx, "news.ann", client.MaxMessagesSetting(1)))

@@ -75,7 +75,7 @@ func TestLabels(t *testing.T) {
 
 		// A new identity signs nothing by itself.
 		ann.replace("keyring")
-		sam.accept(ann)
+		sam.restart()
 		_, err := sam.Labels(ctx, "box")
 		wantCode(t, err, client.CodeBadSeal)
 		wantCode(t, ann.label("a", "b"), client.CodeBadSeal)

@@ -1,6 +1,7 @@
 package clienttest_test
 
 import (
+	"bytes"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 	"github.com/sealmq/sealmq/client/clienttest"
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/test/testkit"
@@ -21,20 +23,6 @@ import (
 )
 
 func caOf(cluster *clienttest.Cluster) string { return tree.CADir(filepath.Dir(cluster.Context)) }
-
-// enforcing starts a cluster that enforces signed names, in which ann owns the mailbox "box".
-func enforcing(t *testing.T, settings ...client.Setting) (ann, sam *service) {
-	t.Parallel()
-	return startEnforcing(t, settings...)
-}
-
-// startEnforcing is like enforcing, for a test in virtual time, which cannot call Parallel.
-func startEnforcing(t *testing.T, settings ...client.Setting) (ann, sam *service) {
-	cluster := clienttest.StartWith(inMemory{t}, clienttest.Options{EnforceNames: true})
-	ann, sam = serviceOf(t, cluster, "ann"), serviceOf(t, cluster, "sam")
-	sure(ann.CreateMailbox(t.Context(), "box", client.With(append(settings, client.OpensSetting(client.OpensAll))...)))
-	return ann, sam
-}
 
 // forget restarts a service without its pins and keyrings, like a new container.
 func (s *service) forget() {
@@ -55,7 +43,7 @@ func wantSigned(t *testing.T, messages []*client.Message, want ...string) {
 }
 
 func TestSignedNamesSurviveNewKeys(t *testing.T) {
-	ann, sam := enforcing(t)
+	ann, sam := annAndSam(t)
 	sam.send("first")
 	sam.rekey()
 	sam.send("second")
@@ -79,7 +67,7 @@ func TestSignedNamesSurviveNewKeys(t *testing.T) {
 
 // The organisation moves a pin from the first key to the third. Offline, the second must not look like a thief's.
 func TestUnpackOfASkippedKeyBlocksNobody(t *testing.T) {
-	ann, sam := enforcing(t, client.KeepSetting(time.Hour))
+	ann, sam := annAndSam(t, client.KeepSetting(time.Hour))
 	sam.send("first")
 	ann.gets("first")
 	sam.rekey()
@@ -106,31 +94,48 @@ func (s *service) recertify() {
 	s.restart()
 }
 
-// unsignedService returns a service whose certificate is from before the organisation.
+// unsignedService returns a service that the organisation has not signed. It sends all the same, as an older program
+// does, because another organisation has signed it.
 func unsignedService(t *testing.T, cluster *clienttest.Cluster, name string) (*client.Client, [32]byte) {
-	e := sure(client.Enrol(name))
-	certificate, _, err := sure(pki.LoadAuthority(caOf(cluster), pki.Client)).IssueRequest(e.Request, 0)
+	e, dir := sure(client.Enrol(name)), filepath.Join(caOf(cluster), "..", name)
+	home, own := sure(ca.OpenOrganisation(caOf(cluster))), sure(ca.CreateOrganisation(filepath.Join(dir, "org")))
+	signed := sure(own.SignName(name, e.Identity.PublicKey(), 0))
+	sure(0, admin.New(cluster.Admin()).PutStatements(t.Context(), ca.Encode(signed)))
+	m := org.Membership{Signer: home.Signer, Enforced: home.Enforced}
+	certificate, _, err := sure(pki.LoadAuthority(caOf(cluster), pki.Client)).WithUnit(m.Unit()).IssueRequest(e.Request, 0)
 	o := cluster.Identity("ann")
 	o.Identity, o.Pins = e.Identity, client.NewPins()
 	o.Certificate = new(sure(tls.X509KeyPair(sure(certificate, err), e.KeyPEM)))
-	o.KeyStore = sure(client.OpenKeyStore(filepath.Join(caOf(cluster), "..", name)))
+	o.KeyStore = sure(client.OpenKeyStore(filepath.Join(dir, "keyring")))
 	cluster.Grant(name, "send", ">")
 	return cluster.Connect(o), e.Identity.PublicKey()
 }
 
-func TestMailFromBeforeEnforcementStillOpens(t *testing.T) {
+// moveNow gives a service a certificate which says that the move to signed names has just been finished.
+func (s *service) moveNow() {
+	time.Sleep(5 * time.Millisecond)
+	e := sure(client.Enrol(s.name))
+	m := org.Membership{Signer: s.organisation().Signer, Enforced: time.Now()}
+	authority := sure(pki.LoadAuthority(caOf(s.cluster), pki.Client)).WithUnit(m.Unit())
+	certificate, _, err := authority.IssueRequest(e.Request, 0)
+	sure(0, errors.Join(err, files.WriteFile(s.file("client.crt"), certificate, 0o600),
+		files.WriteFile(s.file("client.key"), e.KeyPEM, 0o600)))
+	s.restart()
+}
+
+func TestMailFromBeforeTheMoveStillOpens(t *testing.T) {
 	ann, _ := annAndSam(t, client.TTLSetting(longTTL), client.KeepSetting(longTTL))
 	ctx, cluster := t.Context(), ann.cluster
+	other := startInMemory(t) // Its organisation is older than the messages.
 	old, key := unsignedService(t, cluster, "old")
+	sure(sure(client.OpenPins(ann.file("pins.toml"))).Check("old", key))
 	for _, body := range []string{"pins old", "dies", "waits"} {
 		sure(old.Send(ctx, "box", []byte(body)))
 	}
+	ann.moveNow()
 	first := sure(ann.Receive(ctx, "box", client.Max(2)))
 	sure(0, first[0].Ack(ctx))
 	sure(0, first[1].Nack(ctx, client.Final()))
-	time.Sleep(5 * time.Millisecond)
-	sure(0, sure(ca.OpenOrganisation(caOf(cluster))).Enforce())
-	ann.recertify()
 	export := ann.export()
 
 	opened := func(c *service) (bodies []string) {
@@ -170,14 +175,20 @@ func TestMailFromBeforeEnforcementStillOpens(t *testing.T) {
 	if got := sure(ann.unpack(export, signer)); !slices.Equal(got, all) {
 		t.Fatalf("unpacked %q", got)
 	}
-	moved := ann.in(clienttest.StartWith(inMemory{t}, clienttest.Options{EnforceNames: true}))
+	moved := ann.in(other)
 	sure(0, moved.imports(export, signer))
 	wantSigned(t, moved.gets("waits"), "pinned false")
+	var online []string
+	sure(0, ann.in(other).Unpack(ctx, bytes.NewReader(export), client.TransferOptions{},
+		func(m *client.Unpacked) error { online = append(online, string(m.Body)); return m.Err }))
+	if !slices.Equal(online, all) {
+		t.Fatalf("unpacked %q under another organisation", online)
+	}
 }
 
 func TestOneGrantForEveryOwnName(t *testing.T) {
 	t.Parallel()
-	cluster := clienttest.StartWith(inMemory{t}, clienttest.Options{EnforceNames: true, NoGrants: true})
+	cluster := clienttest.StartWith(inMemory{t}, clienttest.Options{NoGrants: true})
 	ctx, clinic := t.Context(), cluster.Client("clinic")
 	cluster.Grant("patients.*", "manage", wire.OwnName)
 	cluster.Grant("clinic", "send", "patients.>")
@@ -212,7 +223,7 @@ func TestOneGrantForEveryOwnName(t *testing.T) {
 
 func TestWhoMayStoreStatements(t *testing.T) {
 	testkit.NotInShortRace(t)
-	ann, sam := enforcing(t)
+	ann, sam := annAndSam(t)
 	ctx := t.Context()
 	partner := sure(ca.CreateOrganisation(filepath.Join(caOf(ann.cluster), "..", "partner")))
 	own := sure(partner.SignTitle("sam", "partner.>", 0))

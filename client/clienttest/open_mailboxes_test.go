@@ -29,7 +29,7 @@ func (s *service) wantKeysFor(want time.Duration) {
 
 func TestOwnerWhoComesTwiceAYear(t *testing.T) {
 	const ttl = 200 * oneDay
-	ann, sam := enforcing(t, client.TTLSetting(ttl), client.KeysLastSetting(true))
+	ann, sam := annAndSam(t, client.TTLSetting(ttl), client.KeysLastSetting(true))
 	ctx, cluster := t.Context(), ann.cluster
 	sure(ann.CreateMailbox(ctx, "usual", client.With(client.KeysLastSetting(false))))
 	for range 2 {
@@ -58,7 +58,7 @@ func TestEveryVisitKeepsAMailboxOpenForAYear(t *testing.T) {
 
 func visitInEveryWay(t *testing.T) {
 	simnet.New(t, simnet.Options{})
-	ann, sam := startEnforcing(t)
+	ann, sam := startAnnAndSam(t)
 	ctx := t.Context()
 	sure(sam.CreateMailbox(ctx, "jobs", client.With(client.SignedReceiptsSetting(true))))
 	sam.wantKeysFor(365 * oneDay)
@@ -137,7 +137,7 @@ func TestPortalThroughAYear(t *testing.T) {
 	testkit.NotInShortRace(t)
 	t.Parallel()
 	patients := testkit.Size(t, 200, 2000, 100_000)
-	cluster := clienttest.StartWith(t, clienttest.Options{EnforceNames: true})
+	cluster := clienttest.Start(t)
 	ctx, portal, lab := t.Context(), cluster.Client("portal"), cluster.Client("lab")
 	specs := make([]client.MailboxSpec, patients)
 	for i := range specs {

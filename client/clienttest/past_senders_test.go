@@ -65,7 +65,7 @@ func TestEarlierMailOpensWithoutPins(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			ann, sam := enforcing(t, client.KeepSetting(oneDay))
+			ann, sam := annAndSam(t, client.KeepSetting(oneDay))
 			sam.send("kept")
 			ann.gets("kept")
 			sam.send("waits")
@@ -98,7 +98,7 @@ func TestReceiptOfAPastRecipientOpensWithoutPins(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			ann, sam := enforcing(t, client.SignedReceiptsSetting(true))
+			ann, sam := annAndSam(t, client.SignedReceiptsSetting(true))
 			sure(sam.CreateMailbox(t.Context(), "receipts", client.With(client.OpensSetting(client.OpensReceipts))))
 			sam.send("contract", client.ReceiptTo("receipts"))
 			ann.gets("contract")

@@ -43,6 +43,11 @@ func serviceOf(t *testing.T, cluster *clienttest.Cluster, name string) *service 
 // annAndSam starts a cluster in which ann owns the mailbox "box".
 func annAndSam(t *testing.T, settings ...client.Setting) (ann, sam *service) {
 	t.Parallel()
+	return startAnnAndSam(t, settings...)
+}
+
+// startAnnAndSam is like annAndSam, for a test in virtual time, which cannot call Parallel.
+func startAnnAndSam(t *testing.T, settings ...client.Setting) (ann, sam *service) {
 	cluster := startInMemory(t)
 	ann, sam = serviceOf(t, cluster, "ann"), serviceOf(t, cluster, "sam")
 	sure(ann.CreateMailbox(t.Context(), "box", client.With(append(settings, client.OpensSetting(client.OpensAll))...)))
@@ -90,20 +95,10 @@ func (s *service) replace(lost ...string) {
 	sure(s.ReclaimMailboxes(s.t.Context()))
 }
 
-// accept accepts the replaced identity of the owner of "box".
-func (s *service) accept(owner *service) {
-	s.restart()
-	_, err := s.Send(s.t.Context(), "box", nil)
-	wantCode(s.t, err, client.CodeKeyChanged)
-	s.Close()
-	sure(sure(client.OpenPins(s.file("pins.toml"))).Accept(owner.name))
-	s.restart()
-}
-
 // keyChanges are the two ways to a new key of a mailbox's owner.
 var keyChanges = map[string]func(owner, sender *service){
 	"rekey":   func(owner, sender *service) { owner.rekey(); sender.restart() },
-	"replace": func(owner, sender *service) { owner.replace("keyring"); sender.accept(owner) },
+	"replace": func(owner, sender *service) { owner.replace("keyring"); sender.restart() },
 }
 
 // in returns the service in another cluster, with a copy of its keys and pins, but without a keyring directory.
@@ -115,6 +110,7 @@ func (s *service) in(cluster *clienttest.Cluster) *service {
 		sure(0, files.WriteFile(moved.file(filepath.Base(path)), sure(files.ReadFile(path)), 0o600))
 	}
 	moved.remove("keyring")
+	moved.putStatements(ca.Encode(sure(moved.organisation().SignName(s.name, s.id().PublicKey(), 0))))
 	moved.restart()
 	return moved
 }
@@ -188,6 +184,7 @@ func TestExportFromBeforeRekey(t *testing.T) {
 	testkit.NotInShortRace(t)
 	ann, sam := annAndSam(t, client.TTLSetting(longTTL))
 	sam.send("archived")
+	ann.replay() // This pins sam.
 	export, old := ann.export(), ann.id()
 	former := ann.rekey()
 	ann.rekey()
@@ -233,6 +230,7 @@ func TestExportFromBeforeRekey(t *testing.T) {
 func TestExportFromBeforeReplace(t *testing.T) {
 	ann, sam := annAndSam(t)
 	sam.send("archived")
+	ann.replay() // This pins sam.
 	export, old := ann.export(), ann.id()
 	ann.replace("keyring")
 	moved := ann.in(startInMemory(t))
@@ -280,8 +278,9 @@ func TestRekeyBetweenTwoExports(t *testing.T) {
 				t.Fatal(err)
 			}
 			moved.rekey()
+			sender := sam.in(fresh)
 			moved.gets("one", "two")
-			givesTTL(moved, sam.in(fresh), longTTL)
+			givesTTL(moved, sender, longTTL)
 		})
 	}
 }

@@ -63,7 +63,6 @@ func TestTopics(t *testing.T) {
 	withdrawTitle(t, cluster, "audit", "orders.created.audit")
 	cluster.Advance(5 * time.Minute)
 	publish("[orders.created.billing] 1")
-	publish("[orders.created.audit orders.created.billing] 0", client.AllowOwners("audit"))
 	sure(0, billing.DeleteMailbox(ctx, "orders.created.billing"))
 	_, err = shop.Publish(ctx, "orders.*.>", nil)
 	wantCode(t, err, client.CodeKeyChanged)
@@ -86,7 +85,7 @@ func TestTopics(t *testing.T) {
 	sure(audit.CreateMailboxes(ctx, names))
 	_, err = shop.Publish(ctx, "orders.*.>", nil)
 	wantCode(t, err, client.CodeTooLarge)
-	if n := sure(audit.ShowMailbox(ctx, "orders.created.audit")).NextSeq; n != 4 {
+	if n := sure(audit.ShowMailbox(ctx, "orders.created.audit")).NextSeq; n != 3 {
 		t.Errorf("the refused message has made the next number %d", n)
 	}
 }
@@ -95,7 +94,7 @@ func TestFullSubscriber(t *testing.T) {
 	t.Parallel()
 	bubble.Run(t, func(t *testing.T) {
 		simnet.New(t, simnet.Options{})
-		cluster := clienttest.StartWith(inMemory{t}, clienttest.Options{NoGrants: true, EnforceNames: true})
+		cluster := clienttest.StartWith(inMemory{t}, clienttest.Options{NoGrants: true})
 		ctx, shop := t.Context(), cluster.Client("shop")
 		cluster.Grant("shop", "send", "news.>")
 		for _, name := range []string{"audit", "billing"} {
@@ -132,7 +131,7 @@ func TestRunningPublisherDoesNotSkipANewOwner(t *testing.T) {
 	t.Parallel()
 	bubble.Run(t, func(t *testing.T) {
 		simnet.New(t, simnet.Options{})
-		cluster := clienttest.StartWith(inMemory{t}, clienttest.Options{NoGrants: true, EnforceNames: true})
+		cluster := clienttest.StartWith(inMemory{t}, clienttest.Options{NoGrants: true})
 		ctx, shop, first, second := t.Context(), cluster.Client("shop"), cluster.Client("a"), cluster.Client("b")
 		cluster.Grant("shop", "send", "news.>")
 		cluster.Grant("a", "manage", "news.box")

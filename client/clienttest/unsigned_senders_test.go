@@ -23,7 +23,7 @@ func (s *service) listsUnsigned(want ...string) {
 }
 
 func TestUnsignedSendersAreListedWithoutAnAttempt(t *testing.T) {
-	ann, sam := enforcing(t)
+	ann, sam := annAndSam(t)
 	ctx := t.Context()
 	old, key := unsignedService(t, ann.cluster, "old")
 	sam.send("signed")

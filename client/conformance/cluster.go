@@ -2,15 +2,18 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
 	"sync/atomic"
 
+	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/test/harness"
 )
 
@@ -29,34 +32,34 @@ func newCluster(program string, log io.Writer) *cluster {
 
 func (c *cluster) identityDir(name string) string { return filepath.Join(c.Tree, "id", name) }
 
-// startEnforcing starts a cluster that enforces signed names. Each identity has a title for NAME.>.
-func (c *cluster) startEnforcing(ctx context.Context, names []string) error {
+// startForLies starts a cluster in which each identity has a title for NAME.>.
+func (c *cluster) startForLies(ctx context.Context, names []string) error {
 	commands := []string{"grant add * stat >"}
 	for _, name := range names {
 		commands = append(commands, "id new "+name, "org title "+name+" "+name+".>")
 	}
-	return c.start(ctx, "", commands...)
+	return c.start(ctx, commands...)
 }
 
 // credentialsFile returns the place of the credentials file of an identity.
 func (c *cluster) credentialsFile(name string) string { return filepath.Join(c.dir, name+".creds") }
 
-// startForCases starts a cluster with the identities of the sender and the receiver. If it enforces names, each has a
-// credentials file and a title for all mailboxes.
-func (c *cluster) startForCases(ctx context.Context, unenforced bool) error {
+// startForCases starts a cluster with the identities of the sender and the receiver. Unless they are untitled, each
+// has a credentials file and a title for all mailboxes.
+func (c *cluster) startForCases(ctx context.Context, untitled bool) error {
 	commands := []string{"id new " + sender, "id new " + receiver}
-	if unenforced {
-		return c.start(ctx, "", commands...)
+	if untitled {
+		return c.start(ctx, commands...)
 	}
 	for _, name := range []string{sender, receiver} {
 		commands = append(commands, "org title "+name+" >", "id pack "+name+" --out "+name+".creds")
 	}
-	return c.start(ctx, "", commands...)
+	return c.start(ctx, commands...)
 }
 
-// start creates one node with two mail groups and further flags of sealmq init, starts it, and runs commands. Every
-// service may create mailboxes and send to them.
-func (c *cluster) start(ctx context.Context, flags string, commands ...string) (err error) {
+// start creates one node with two mail groups, starts it, and runs commands. Every service may create mailboxes
+// and send to them.
+func (c *cluster) start(ctx context.Context, commands ...string) (err error) {
 	if c.dir, err = os.MkdirTemp("", "sealmq-conformance-"); err != nil {
 		return err
 	}
@@ -66,7 +69,7 @@ func (c *cluster) start(ctx context.Context, flags string, commands ...string) (
 	c.Tree = filepath.Join(c.dir, "c")
 	return c.doAll(ctx, append([]string{
 		"init --out c --nodes 1 --groups 2 --classical-clients --operator-listener=false --port " +
-			strconv.Itoa(c.port) + " " + flags,
+			strconv.Itoa(c.port),
 		"start n1", "grant add * manage,send >", "org withdraw * >",
 	}, commands...)...)
 }
@@ -110,8 +113,8 @@ func (c *cluster) ask(words string, _ map[string]any) error {
 
 func (c *cluster) answer(ctx context.Context) (answer, error) { return answer{}, c.do(ctx, c.asked) }
 
-// do starts or stops a node, moves a file, backs up or restores the cluster, or
-// runs a command of the sealmq program.
+// do starts or stops a node, moves a file, backs up or restores the cluster, or runs a command of the sealmq
+// program. After the word "partly", the command may leave a step open.
 func (c *cluster) do(ctx context.Context, words []string) error {
 	switch {
 	case len(words) == 2 && words[0] == "start":
@@ -123,6 +126,12 @@ func (c *cluster) do(ctx context.Context, words []string) error {
 		return c.backUp(ctx)
 	case len(words) == 1 && words[0] == "restore":
 		return c.restore(ctx)
+	case len(words) > 1 && words[0] == "partly":
+		err := c.Run(ctx, words[1:]...)
+		if exit, is := errors.AsType[*exec.ExitError](err); is && exit.ExitCode() == fail.ExitPartial {
+			return nil
+		}
+		return err
 	case len(words) == 3 && words[0] == "move":
 		return os.Rename(filepath.Join(c.dir, words[1]), filepath.Join(c.dir, words[2]))
 	}

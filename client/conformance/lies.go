@@ -59,7 +59,7 @@ func (r *runner) runLies(ctx context.Context, o lieOptions) error {
 	if len(trials) == 0 {
 		return errors.New("no scene was selected")
 	}
-	if err := c.startEnforcing(ctx, names); err != nil {
+	if err := c.startForLies(ctx, names); err != nil {
 		return err
 	}
 	var all sync.WaitGroup

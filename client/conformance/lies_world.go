@@ -17,15 +17,18 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/client/conformance/internal/fields"
 	"github.com/sealmq/sealmq/client/conformance/internal/liar"
 	"github.com/sealmq/sealmq/client/conformance/internal/protocol"
 	"github.com/sealmq/sealmq/client/conformance/internal/witness"
 	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/internal/credentials"
+	"github.com/sealmq/sealmq/manage/ca"
 )
 
 // partnerNames are the signed identities that a client under test exchanges messages with. The impostor is one more
-// partner. It has the name and the certificate of ann, and a key that nobody has signed.
+// partner. It has the name and the certificate of ann, and a key that only an organisation of its own has signed.
 var partnerNames = []string{"ann", "bob", "eve"}
 
 const impostor = "an impostor"
@@ -84,6 +87,9 @@ func (w *world) open(ctx context.Context, table fields.Table) (err error) {
 			return err
 		}
 	}
+	if err := w.signImpostor(forged); err != nil {
+		return err
+	}
 	if w.driver, err = startDriver(w.client.command, w.cluster.log); err != nil {
 		return err
 	}
@@ -110,6 +116,19 @@ func (w *world) connectPartner(name string, id *envelope.Identity) (err error) {
 		w.partners[name], err = client.Connect(w.ctx, o)
 	}
 	return err
+}
+
+// signImpostor stores the word of a foreign organisation for the impostor, whose client would otherwise send nothing.
+func (w *world) signImpostor(forged *envelope.Identity) error {
+	foreign, err := ca.CreateOrganisation(filepath.Join(w.cluster.dir, w.name+"-org"))
+	if err != nil {
+		return err
+	}
+	name, err := foreign.SignName(forged.Name(), forged.PublicKey(), 0)
+	if err != nil {
+		return err
+	}
+	return admin.New(w.partners[impostor]).PutStatements(w.ctx, ca.Encode(name))
 }
 
 func (w *world) close() {
@@ -142,7 +161,7 @@ func (w *world) retry(attempt func() error) (err error) {
 type setup int
 
 const (
-	withCredentialsFile setup = iota // and no state directory, as the manual recommends
+	withCredentialsFile setup = iota // and an empty state directory, so that every contact is a first one
 	withAllFiles                     // of its identity directory
 	withoutPins
 	withoutPinsAndKeyrings
@@ -165,7 +184,7 @@ func (w *world) restart(s setup) error {
 	w.rounds++
 	if s == withCredentialsFile {
 		w.context = w.cluster.credentialsFile(w.name)
-		return nil
+		return os.RemoveAll(credentials.StateDir(w.context))
 	}
 	return w.copyFiles(filepath.Join(w.dirOf(0), "id", w.name), lostFiles[s])
 }

@@ -99,8 +99,8 @@ func (r *runner) playAll(ctx context.Context) error {
 		for _, to := range r.clients {
 			turns <- struct{}{}
 			all.Go(func() {
-				for _, unenforced := range []bool{false, true} {
-					r.playPairing(ctx, pairing{sender: from, receiver: to}, unenforced)
+				for _, untitled := range []bool{false, true} {
+					r.playPairing(ctx, pairing{sender: from, receiver: to}, untitled)
 				}
 				<-turns
 			})
@@ -120,14 +120,14 @@ func (r *runner) playAll(ctx context.Context) error {
 }
 
 // playPairing plays the cases that need one kind of cluster.
-func (r *runner) playPairing(ctx context.Context, p pairing, unenforced bool) {
+func (r *runner) playPairing(ctx context.Context, p pairing, untitled bool) {
 	var s *stage
 	var output *lastOutput
 	end := func() {}
 	defer func() { end() }()
 	for i := range r.suite.Cases {
 		c := &r.suite.Cases[i]
-		if c.Unenforced != unenforced || !r.selected.MatchString(c.Name) || !p.fits(c) || ctx.Err() != nil {
+		if c.Untitled != untitled || !r.selected.MatchString(c.Name) || !p.fits(c) || ctx.Err() != nil {
 			continue
 		}
 		var err error
@@ -179,7 +179,7 @@ func (r *runner) openStage(ctx context.Context, p pairing, first *testCase, outp
 		}
 		c.close()
 	}
-	if err := c.startForCases(ctx, first.Unenforced); err != nil {
+	if err := c.startForCases(ctx, first.Untitled); err != nil {
 		return nil, end, err
 	}
 	s := &stage{actors: map[string]actor{operator: c}, context: c.ContextFile(), port: c.port, patience: r.patience,
@@ -190,7 +190,7 @@ func (r *runner) openStage(ctx context.Context, p pairing, first *testCase, outp
 			return nil, end, err
 		}
 		drivers, s.actors[role], s.moved[role] = append(drivers, d), d, true
-		if !first.Unenforced && !slices.Contains(client.Lacks, credentialsFiles) {
+		if !first.Untitled && !slices.Contains(client.Lacks, credentialsFiles) {
 			s.files[role] = c.credentialsFile
 		}
 	}

@@ -42,9 +42,9 @@ type testCase struct {
 	Needs map[string][]string `json:"needs"`
 	// OwnCluster is set if the case needs a new cluster, and leaves it unfit for others.
 	OwnCluster bool `json:"own_cluster"`
-	// Unenforced is set if the case needs identity directories, and a cluster without enforced names and titles.
-	Unenforced bool   `json:"unenforced"`
-	Steps      []step `json:"steps"`
+	// Untitled is set if the case needs identity directories, and a cluster in which nobody has a title yet.
+	Untitled bool   `json:"untitled"`
+	Steps    []step `json:"steps"`
 }
 
 // step has exactly one of Sender, Receiver and Operator, which names what that role does.

@@ -2,8 +2,8 @@ package api
 
 import "github.com/sealmq/sealmq/client"
 
-// DescribeTrust says for people how the sender of a message was verified. A first contact whose name is signed does
-// not rest on the nodes' word, so it must not look like one that does.
+// DescribeTrust says for people how the sender of a message was verified. A new sender is signed, unless the nodes say
+// that it is retired or blocked.
 func DescribeTrust(m *client.Message) string {
 	if m.Trust == client.TrustNew && m.Signed {
 		return m.Trust + ", signed"

@@ -151,9 +151,8 @@ var (
 		"service must own it, and use it only for this route."))
 
 	publishHeaders = append(slices.Clip(optionHeaders), route.Optional(ownerHeader, ownersType,
-		"The name of a service whose matching mailboxes get a copy even without a signed title, such as billing. "+
-			"Repeat it for several owners, or separate them with commas. If this service belongs to an organisation, "+
-			"the owner needs a signed name or an earlier pin. If signed names are enforced, it still needs a title."),
+		"The name of a service that must not be skipped, such as billing. If it lacks a signed name or a title, its "+
+			"copy fails. Repeat the header for several owners, or separate them with commas."),
 		route.Optional(requireAllHeader, route.Bool,
 			"With true, a mailbox that would be skipped counts as a recipient that has failed."))
 )

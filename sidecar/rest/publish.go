@@ -3,8 +3,6 @@ package rest
 import (
 	"errors"
 	"net/http"
-	"slices"
-	"strings"
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/envelope"
@@ -93,12 +91,8 @@ func explainUnpublished(err error, skipped []client.FanoutResult, keyed bool) *r
 	if p.Unknown {
 		return p
 	}
-	unsigned := func(to client.FanoutResult) bool { return errors.Is(to.Err, client.CodeKeyChanged) }
 	if e, ok := errors.AsType[*client.Error](err); ok && e.Code == client.CodeNotFound && len(skipped) == 0 {
 		p.Hint = e.Hint // It names the grant that may be missing.
-	} else if slices.ContainsFunc(skipped, unsigned) {
-		p.Hint = strings.TrimSuffix(p.Hint, ".") + ". Unless signed names are enforced, you can instead name the " +
-			"owner in the header " + ownerHeader + "."
 	}
 	return p
 }

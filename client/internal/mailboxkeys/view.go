@@ -39,7 +39,6 @@ type View struct {
 	Incarnation uint64           // of the node that said all this
 	Newest      *pinstore.Record // nil if the client has seen no record under this name
 	Behind      bool             // record is older than newest, as after a restore
-	ReplyOnly   bool             // see pinstore.OwnerClaim
 	MayReplace  bool             // the nodes let this identity take the mailbox over without a lineage
 
 	// reclaims is set while this client makes itself the owner in place of another identity key.

@@ -7,10 +7,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"testing"
 	"time"
 
+	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/pinstore"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/lineage"
@@ -18,13 +20,13 @@ import (
 )
 
 // A vector describes the name "shop" as a sender, and as the owner of "box". The Node.js client runs the same ones.
-// Keys are letters, and times are days from now. Names have been enforced for 20 days, unless Lenient is set.
+// Keys are letters, and times are days from now. The move to signed names was 20 days ago, unless Early is set.
 type vector struct {
-	Says                                 []string // Each is "KEY or RESOURCE, since, until", and perhaps "ended".
-	Keys                                 string   // The claimed key comes before its predecessors.
-	Pin                                  string
-	Blocked, KnownOnly, Lenient, Foreign bool
-	Sender, Owner                        string // These are the expected decisions.
+	Says                               []string // Each is "KEY or RESOURCE, since, until", and perhaps "ended".
+	Keys                               string   // The claimed key comes before its predecessors.
+	Pin                                string
+	Blocked, KnownOnly, Early, Foreign bool
+	Sender, Owner                      string // These are the expected decisions.
 }
 
 const day = 24 * time.Hour
@@ -45,9 +47,9 @@ func (h vectorHost) Now() time.Time               { return h.now }
 func (h vectorHost) Identity() *envelope.Identity { return h.id }
 func (vectorHost) Scopes() []Scope                { return nil }
 
-func (h vectorHost) Membership() (*org.Membership, error) {
+func (h vectorHost) Membership() (*org.Membership, *errs.Error) {
 	m := &org.Membership{Signer: org.Signer{Key: keyOf('O')}}
-	if !h.Lenient {
+	if !h.Early {
 		m.Enforced = h.now.Add(-20 * day)
 	}
 	return m, nil
@@ -96,12 +98,14 @@ func (v vector) openPins(t *testing.T) *pinstore.Store {
 
 func describeSender(j Judgement, now time.Time) string {
 	switch {
+	case j.Refused != nil && errors.Is(j.Refused, pinstore.ErrBeforeMove):
+		return "waits"
 	case j.Refused != nil:
 		return "refused"
 	case j.Until.IsZero():
 		return j.Trust
 	}
-	return fmt.Sprintf("%s until %g", j.Trust, j.Until.Sub(now).Hours()/24)
+	return fmt.Sprintf("%s until %g", j.Trust, math.Round(j.Until.Sub(now).Hours()/2.4)/10)
 }
 
 func describeOwner(err error) string {
@@ -137,7 +141,7 @@ func TestDecisionVectors(t *testing.T) {
 		if got := describeSender(d.JudgeSender(t.Context(), claim, Inbox{}, now), now); got != v.Sender {
 			t.Errorf("%s: the sender is %q, want %q", name, got, v.Sender)
 		}
-		if _, err := d.CheckOwner(t.Context(), claim, "box", false); describeOwner(err) != v.Owner {
+		if _, err := d.CheckOwner(t.Context(), claim, "box"); describeOwner(err) != v.Owner {
 			t.Errorf("%s: the owner is %q, want %q", name, describeOwner(err), v.Owner)
 		}
 	}

@@ -17,8 +17,9 @@ type Host interface {
 	Now() time.Time
 	// Identity returns the client's own identity, or nil.
 	Identity() *envelope.Identity
-	// Membership returns the organisation in the client's certificate, or nil.
-	Membership() (*org.Membership, error)
+	// Membership returns the organisation in the client's certificate. It is nil for an operator, and an error for a
+	// service that has none.
+	Membership() (*org.Membership, *errs.Error)
 	// Scopes returns the organisations that a person has chosen for some names.
 	Scopes() []Scope
 	// FetchStatements returns the unverified statements about a name, and its titles for a mailbox if there is one.
@@ -29,7 +30,8 @@ type Host interface {
 type Config struct {
 	Pins       *pinstore.Store
 	KnownOnly  bool // Senders that are not pinned are refused.
-	Offline    bool // The client reads an export, and has no cluster.
+	Exported   bool // The client reads an export, which may be from before its organisation or from another one.
+	Offline    bool // It has no cluster to ask.
 	Unverified bool // An offline client also accepts senders that have neither a signature nor a pin.
 	// HasKey, if set, reports whether the client has saved another key of its own name.
 	HasKey func([32]byte) bool
@@ -62,12 +64,23 @@ func (d *Directory) ownClaim() pinstore.Claim {
 
 // authority is the organisation whose signature counts for a name or a mailbox.
 type authority struct {
-	known    bool // there is one
-	key      [32]byte
-	enforced bool // what it has not signed is refused
-	since    time.Time
-	chosen   bool // see pinstore.Authority
-	joined   time.Time
+	known bool // there is one
+	key   [32]byte
+	// since is when the move to signed names was finished. Pins stand in for signatures on the mail from before it.
+	since  time.Time
+	chosen bool // see pinstore.Authority
+	joined time.Time
+}
+
+// awaitsMove reports whether the client was upgraded before its cluster had finished the move to signed names.
+func (a authority) awaitsMove() bool { return a.known && !a.chosen && a.since.IsZero() }
+
+// explain adds to the refusal of an unsigned name or title that the move to signed names is unfinished, if it is.
+func (a authority) explain(refused *errs.Error) *errs.Error {
+	if !a.awaitsMove() {
+		return refused
+	}
+	return pinstore.BeforeMove(refused)
 }
 
 func (a authority) forPins() pinstore.Authority {
@@ -78,17 +91,13 @@ func (a authority) forPins() pinstore.Authority {
 // in the client's certificate.
 func (d *Directory) authorityOf(name string) (authority, *errs.Error) {
 	if scope := findScope(d.host.Scopes(), name); scope != nil {
-		return authority{known: true, key: scope.Key, enforced: true, since: scope.Since, chosen: true}, nil
+		return authority{known: true, key: scope.Key, since: scope.Since, chosen: true}, nil
 	}
 	m, err := d.host.Membership()
-	if err != nil {
-		return authority{}, errs.New(errs.CodeConfig, err, "cannot use the client certificate")
-	} else if m == nil {
-		return authority{}, nil
+	if m == nil {
+		return authority{}, err
 	}
-	return authority{
-		known: true, key: m.Signer.Key, enforced: !m.Enforced.IsZero(), since: m.Enforced, joined: m.Joined(),
-	}, nil
+	return authority{known: true, key: m.Signer.Key, since: m.Enforced, joined: m.Joined()}, nil
 }
 
 // PinAuthority returns the organisation that may move the pin of a name. There is none if the certificate is unusable.

@@ -8,7 +8,7 @@
 //   - Nodes only supply statements. The keys that verify them come from the client's certificate and options, and the
 //     time comes from its clock. A statement that fails verification counts as withheld.
 //   - A cached signed key is never dropped because a node omits it, so a node cannot take back the news of a rekey.
-//   - A client that enforces names never falls back to a first contact.
+//   - No key is accepted on a node's word. An operator has no organisation, and so neither seals nor opens a message.
 //
 // The directory's mutex guards only its cache. It is never held during a request, or during a call to the pins.
 package names

@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/pinstore"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/lineage"
@@ -21,14 +22,14 @@ import (
 )
 
 // A story is what happens to the running client "me", as steps of the form "VERB ARGUMENTS: EXPECTED RESULT". The
-// Node.js client runs the same ones. Keys are letters, and times are days. At first, names are enforced, and me, ann
-// and bob are signed for their initials until day 300. A rekey is on day 1, or on last= for the newest key.
+// Node.js client runs the same ones. Keys are letters, and times are days. At first, me, ann and bob
+// are signed for their initials until day 300. A rekey is on day 1, or on last= for the newest key.
 //
 //	day N                      time passes
 //	name NAME KEY SINCE        the nodes show one more statement; issued=, until= and ended= set its other times
 //	title NAME RESOURCE SINCE  likewise
 //	hide                       they withhold the last one
-//	alone, lenient, enforce    the certificate has no organisation, one that does not enforce names, or one that does
+//	early, move                the certificate is from before the move to signed names, or from after it
 //	choose, arrive             the client adds the organisation for every scope, or notes its arrival
 //	add, block, accept NAME    a person pins or blocks a name, or accepts it as the owner
 //	restart, forget            the client starts again, with its pins or without
@@ -51,10 +52,10 @@ type story struct {
 	directory *Directory
 }
 
-func (s *story) Now() time.Time                       { return time.Now() }
-func (s *story) Identity() *envelope.Identity         { return s.id }
-func (s *story) Scopes() []Scope                      { return s.scopes }
-func (s *story) Membership() (*org.Membership, error) { return s.rules, nil }
+func (s *story) Now() time.Time                             { return time.Now() }
+func (s *story) Identity() *envelope.Identity               { return s.id }
+func (s *story) Scopes() []Scope                            { return s.scopes }
+func (s *story) Membership() (*org.Membership, *errs.Error) { return s.rules, nil }
 
 func (s *story) FetchStatements(context.Context, string, string) ([][]byte, error) {
 	return s.says, nil
@@ -110,7 +111,7 @@ func (s *story) addStatement(words []string, options map[string]string) {
 }
 
 func (s *story) send(name string, options map[string]string) string {
-	claim, err := s.directory.CheckOwner(s.Context(), s.claimOf(name, name[:1]), "box", false)
+	claim, err := s.directory.CheckOwner(s.Context(), s.claimOf(name, name[:1]), "box")
 	s.check(err)
 	expectKeyOf := func(name string) *pinstore.Expected {
 		if name == "" {
@@ -170,6 +171,8 @@ func (s *story) read(name, keys, last string) string {
 func (s *story) judgeSelf() string {
 	if _, refused := s.directory.CheckSendingKey(s.Context(), 0); refused != nil {
 		return "stops"
+	} else if s.directory.CheckOwnSignature(s.Context(), nil) != nil {
+		return "unsigned"
 	} else if !s.directory.FindOwnExpiry().IsZero() {
 		return "warns"
 	}
@@ -196,11 +199,9 @@ func (s *story) runStep(step string) (result string) {
 		s.addStatement(words, options)
 	case "hide":
 		s.says = s.says[:len(s.says)-1]
-	case "alone":
-		s.rules = nil
-	case "lenient":
+	case "early":
 		s.rules = &org.Membership{Signer: org.Signer{Key: keyOf('O')}}
-	case "enforce":
+	case "move":
 		s.rules = &org.Membership{Signer: org.Signer{Key: keyOf('O')}, Enforced: s.began}
 	case "choose":
 		s.scopes = []Scope{{Names: ">", Key: keyOf('O'), Since: s.began}}
@@ -250,7 +251,7 @@ func TestRunningClientFollowsTheOrganisation(t *testing.T) {
 				s := &story{T: t, began: time.Now(), dir: t.TempDir(), keys: map[byte][32]byte{}}
 				s.createIdentity('m')
 				s.restart()
-				opening := []string{"enforce", "name me m 0", "name ann a 0", "name bob b 0"}
+				opening := []string{"move", "name me m 0", "name ann a 0", "name bob b 0"}
 				for _, step := range append(opening, steps...) {
 					step, want, _ := strings.Cut(step, ": ")
 					if got := s.runStep(step); got != want {

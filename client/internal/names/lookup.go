@@ -7,6 +7,7 @@ import (
 
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/internal/org"
+	"github.com/sealmq/sealmq/wire"
 )
 
 const (
@@ -16,8 +17,6 @@ const (
 	askAgainAfter = 2 * time.Second
 	// LookupTimeout limits a lookup that a message depends on.
 	LookupTimeout = 5 * time.Second
-	// A lookup that only sets Message.Signed has a shorter timeout, and pauses after a failure.
-	optionalLookupTimeout, optionalLookupPause = time.Second, time.Minute
 	// maxNames limits how many names the directory remembers, and maxTitles how many titles for each.
 	maxNames, maxTitles = 1 << 16, 256
 )
@@ -26,13 +25,12 @@ const (
 type lookup struct {
 	name, mailbox     string
 	ofName, ofMailbox authority
-	timeout           time.Duration
 	// enough reports whether the answer that is remembered will do.
 	enough func(keys, titles []*org.Statement) bool
 }
 
 func (d *Directory) newLookup(name, mailbox string) (q lookup, err *errs.Error) {
-	q = lookup{name: name, mailbox: mailbox, timeout: LookupTimeout}
+	q = lookup{name: name, mailbox: mailbox}
 	if q.ofName, err = d.authorityOf(name); err == nil {
 		q.ofMailbox, err = d.authorityOf(mailbox)
 	}
@@ -50,6 +48,9 @@ func WithoutFetching(ctx context.Context) *Remembered { return &Remembered{Conte
 // findStatements returns the verified statements for a lookup. If the cluster cannot be asked, it returns those that it
 // remembers, with the error.
 func (d *Directory) findStatements(ctx context.Context, q lookup) (keys, titles []*org.Statement, failed *errs.Error) {
+	if wire.CheckPrincipal(q.name) != nil || q.mailbox != "" && wire.CheckName(q.mailbox) != nil {
+		return nil, nil, nil // Nothing is signed about it, and a node would end the connection.
+	}
 	now := d.host.Now()
 	fresh := func(at time.Time) bool { return now.Sub(at).Abs() < statementsFresh }
 	known := d.updateName(q, nil)
@@ -61,22 +62,14 @@ func (d *Directory) findStatements(ctx context.Context, q lookup) (keys, titles 
 	if _, ok := ctx.(*Remembered); ok {
 		return nil, nil, errNotRemembered
 	}
-	ctx, stop := context.WithTimeout(ctx, q.timeout)
+	ctx, stop := context.WithTimeout(ctx, LookupTimeout)
 	defer stop()
 	shown, err := d.host.FetchStatements(ctx, q.name, q.mailbox)
 	if err != nil {
-		if q.timeout == optionalLookupTimeout { // Otherwise every session would wait for a cluster that cannot answer.
-			d.updateName(q, func(n signedName) signedName {
-				n.at = now.Add(optionalLookupPause - statementsFresh)
-				return n
-			})
-		}
 		return known.keys, known.titlesFor(q, func(time.Time) bool { return true }), errs.As(err)
 	}
 	answer := q.verifyAnswer(shown)
-	if q.ofName.enforced {
-		d.noteEarlySightings(ctx, answer, now)
-	}
+	d.noteEarlySightings(ctx, answer, now)
 	known = d.updateName(q, func(n signedName) signedName {
 		if q.mailbox == "" {
 			n.retired = slices.ContainsFunc(shown, org.IsRetiredNote)

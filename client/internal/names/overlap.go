@@ -8,8 +8,8 @@ import (
 	"github.com/sealmq/sealmq/internal/org"
 )
 
-// Under enforced names, the overlap of a replaced key ends a day after its successor was signed, or a day after the
-// client first saw that statement, whichever is earlier. A wrong clock at the organisation thus cannot prolong it.
+// The overlap of a replaced key ends a day after its successor was signed, or a day after the client first saw that
+// statement, whichever is earlier. A wrong clock at the organisation thus cannot prolong it.
 
 // noteEarlySightings records the signed names in an answer that are dated in the future.
 func (d *Directory) noteEarlySightings(ctx context.Context, answer []*org.Statement, now time.Time) {
@@ -20,8 +20,8 @@ func (d *Directory) noteEarlySightings(ctx context.Context, answer []*org.Statem
 	}
 }
 
-// judgeEnforcedName is [org.Judge] with the rule above. successor is the key that was signed next, or zero.
-func (d *Directory) judgeEnforcedName(keys []*org.Statement, claim *pinstore.Claim, now time.Time,
+// judgeName is [org.Judge] with the rule above. successor is the key that was signed next, or zero.
+func (d *Directory) judgeName(keys []*org.Statement, claim *pinstore.Claim, now time.Time,
 ) (v org.Verdict, successor [32]byte) {
 	v = org.Judge(keys, claim.Name, claim.Keys(), now)
 	var next *org.Statement
@@ -45,7 +45,7 @@ func (d *Directory) judgeEnforcedName(keys []*org.Statement, claim *pinstore.Cla
 // overlap would have ended.
 func (d *Directory) extendOwnOverlap(ctx context.Context, a pinstore.Acceptance, sender, self *pinstore.Claim,
 ) pinstore.Acceptance {
-	if by, _ := d.authorityOf(self.Name); !by.enforced || d.host.Now().Add(statementsFresh).Before(a.Until) {
+	if d.host.Now().Add(statementsFresh).Before(a.Until) {
 		return a
 	}
 	claim, failed := d.collectEvidence(ctx, sender)

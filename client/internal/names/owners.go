@@ -14,9 +14,9 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-// CheckOwner returns the claim of a mailbox's owner, with what organisations have signed about it. It fails if the
-// name or the title is not signed although the client enforces that. With always, it requires both in any case.
-func (d *Directory) CheckOwner(ctx context.Context, owner *pinstore.Claim, mailbox string, always bool,
+// CheckOwner returns the claim of a mailbox's owner, with what organisations have signed about it. It fails unless the
+// name and the title are signed. An operator cannot check either, and [Directory.CheckOwnSignature] lets it seal nothing.
+func (d *Directory) CheckOwner(ctx context.Context, owner *pinstore.Claim, mailbox string,
 ) (pinstore.OwnerClaim, error) {
 	claim := pinstore.OwnerClaim{Claim: *owner, Mailbox: mailbox}
 	if d.isSelf(owner) {
@@ -27,16 +27,15 @@ func (d *Directory) CheckOwner(ctx context.Context, owner *pinstore.Claim, mailb
 		return claim, err
 	}
 	claim.By = q.ofName.forPins()
-	claim.Title = pinstore.TitleClaim{At: d.host.Now(), By: q.ofMailbox.forPins(), Enforced: q.ofMailbox.enforced}
-	needsTitle := always || q.ofMailbox.enforced
-	if !needsTitle && !q.ofName.enforced {
+	claim.Title = pinstore.TitleClaim{At: d.host.Now(), By: q.ofMailbox.forPins()}
+	if !q.ofName.known || !q.ofMailbox.known {
 		return claim, nil
 	}
-	found, refused := d.judgeOwner(ctx, q, owner, needsTitle)
+	found, refused := d.judgeOwner(ctx, q, owner)
 	if refused != nil {
 		return claim, refused
 	}
-	claim.Signed, claim.Titled = found.Name.Signed.Since, needsTitle
+	claim.Signed = found.Name.Signed.Since
 	claim.Title.Exact = d.findExactTitle(q, claim.Title.At)
 	return claim, nil
 }
@@ -63,8 +62,8 @@ func (d *Directory) PinOwner(claim *pinstore.OwnerClaim, record *envelope.KeyRec
 	return moves, unsaved, err
 }
 
-// judgeOwner returns an error unless an owner has a signed name, and a title if it needs one.
-func (d *Directory) judgeOwner(ctx context.Context, q lookup, owner *pinstore.Claim, needsTitle bool,
+// judgeOwner returns an error unless an owner has a signed name, and a title if the lookup has a mailbox.
+func (d *Directory) judgeOwner(ctx context.Context, q lookup, owner *pinstore.Claim,
 ) (found org.Ownership, refused *errs.Error) {
 	now := d.host.Now()
 	check := func(keys, titles []*org.Statement) *errs.Error {
@@ -74,9 +73,9 @@ func (d *Directory) judgeOwner(ctx context.Context, q lookup, owner *pinstore.Cl
 		case found.Name.Signed == nil && found.Lapsed(now) && !org.EndedAsPlanned(keys, owner.Name, now):
 			return owner.Lapsed(whyUnsigned(found.Name))
 		case found.Name.Signed == nil:
-			return owner.Unsigned(whyUnsigned(found.Name))
-		case needsTitle:
-			return checkTitle(owner, q.mailbox, titles, now)
+			return q.ofName.explain(owner.Unsigned(whyUnsigned(found.Name)))
+		case q.mailbox != "":
+			return q.checkTitle(owner, titles, now)
 		}
 		return nil
 	}
@@ -92,8 +91,6 @@ func (d *Directory) judgeOwner(ctx context.Context, q lookup, owner *pinstore.Cl
 
 // TitleCheck judges the owner of a mailbox as a publisher does, even if the owner is the client itself.
 type TitleCheck struct {
-	Enforced bool // Plain sends require a title too.
-
 	directory *Directory
 	owner     *pinstore.Claim
 	lookup    lookup
@@ -105,52 +102,18 @@ func (d *Directory) NewTitleCheck(owner *pinstore.Claim, mailbox string, organis
 ) (*TitleCheck, *errs.Error) {
 	q, err := d.newLookup(owner.Name, mailbox)
 	if organisation != [32]byte{} {
-		q.ofName = authority{known: true, key: organisation}
+		q.ofName = authority{known: true, key: organisation, chosen: true}
 		q.ofMailbox = q.ofName
 	}
 	if err != nil || !q.ofMailbox.known {
 		return nil, err
 	}
-	return &TitleCheck{Enforced: q.ofMailbox.enforced, directory: d, owner: owner, lookup: q}, nil
+	return &TitleCheck{directory: d, owner: owner, lookup: q}, nil
 }
 
 // Run returns an error unless the owner has a signed name and a title.
 func (t *TitleCheck) Run(ctx context.Context) (org.Ownership, *errs.Error) {
-	return t.directory.judgeOwner(ctx, t.lookup, t.owner, true)
-}
-
-// CheckNamed returns an error unless an owner that a publisher has named is signed or pinned. Without an organisation,
-// it reports a first contact instead. The key of a pinned name is left to the pins.
-func (d *Directory) CheckNamed(ctx context.Context, owner *pinstore.Claim) (firstContact bool, _ *errs.Error) {
-	if _, pinned, err := d.Pins.Lookup(owner.Name); err != nil {
-		return false, pinstore.CallError(err)
-	} else if pinned || d.isSelf(owner) {
-		return false, nil
-	}
-	by, err := d.authorityOf(owner.Name)
-	if err != nil || !by.known {
-		return err == nil, err
-	}
-	by.enforced = true
-	v, _, err := d.findVerdict(ctx, owner, by)
-	if err == nil && v.Signed == nil {
-		err = owner.Unverified()
-	}
-	return false, err
-}
-
-// AddTitleAtHome looks up the title of another owner for a mailbox under the client's own name, if the pins need one.
-// It reports whether they need one that is missing.
-func (d *Directory) AddTitleAtHome(ctx context.Context, claim *pinstore.OwnerClaim) (missing bool, err error) {
-	if intrudes, err := d.Pins.IntrudesAtHome(claim); !intrudes || !claim.By.Exists {
-		return intrudes, err
-	}
-	_, err = d.CheckOwner(ctx, &claim.Claim, claim.Mailbox, true)
-	if err != nil && errs.As(err).Retryable {
-		return false, err
-	}
-	claim.Titled = err == nil
-	return !claim.Titled, nil
+	return t.directory.judgeOwner(ctx, t.lookup, t.owner)
 }
 
 // CheckSubscriber returns an error unless the owner that a node has listed for a mailbox has a title for it. That only
@@ -161,13 +124,13 @@ func (d *Directory) CheckSubscriber(ctx context.Context, owner, mailbox string) 
 		return err
 	}
 	claim, now := &pinstore.Claim{Name: owner}, d.host.Now()
-	q.enough = func(_, titles []*org.Statement) bool { return checkTitle(claim, mailbox, titles, now) == nil }
+	q.enough = func(_, titles []*org.Statement) bool { return q.checkTitle(claim, titles, now) == nil }
 	var keys, titles []*org.Statement
 	var failed *errs.Error
 	if q.ofMailbox.known {
 		keys, titles, failed = d.findStatements(ctx, q)
 	}
-	if refused := checkTitle(claim, mailbox, titles, now); refused != nil {
+	if refused := q.checkTitle(claim, titles, now); refused != nil {
 		if org.EndedAsPlanned(keys, owner, now) {
 			refused = claim.Unsigned("was signed only for a time that has ended", refused.Hint)
 		}
@@ -180,7 +143,7 @@ func (d *Directory) CheckSubscriber(ctx context.Context, owner, mailbox string) 
 // that is empty. It is zero if they never have.
 func (d *Directory) SignedUntil(ctx context.Context, claim *pinstore.Claim, mailbox string) (time.Time, *errs.Error) {
 	q, err := d.newLookup(claim.Name, mailbox)
-	if err != nil || !q.ofName.known || wire.CheckPrincipal(claim.Name) != nil {
+	if err != nil || !q.ofName.known {
 		return time.Time{}, err
 	}
 	end := func(keys, titles []*org.Statement) time.Time {
@@ -208,18 +171,18 @@ func (d *Directory) SignedUntil(ctx context.Context, claim *pinstore.Claim, mail
 	return time.Time{}, failed
 }
 
-func checkTitle(owner *pinstore.Claim, mailbox string, titles []*org.Statement, now time.Time) *errs.Error {
-	found := org.Ownership{Title: org.TitleOf(titles, owner.Name, mailbox)}
+func (q *lookup) checkTitle(owner *pinstore.Claim, titles []*org.Statement, now time.Time) *errs.Error {
+	found := org.Ownership{Title: org.TitleOf(titles, owner.Name, q.mailbox)}
 	if found.Titled(now) {
 		return nil
 	}
 	hint := fmt.Sprintf("If NAME should own this mailbox, run this where the organisation's key is: "+
-		"sealmq org title NAME %s", mailbox)
+		"sealmq org title NAME %s", q.mailbox)
 	if found.Lapsed(now) {
 		day := found.Title.Until.Format(time.DateOnly)
 		return owner.Lapsed("has a title for the mailbox that expired on "+day, hint)
 	}
-	return owner.Unsigned("has no signed title for the mailbox", hint)
+	return q.ofMailbox.explain(owner.Unsigned("has no signed title for the mailbox", hint))
 }
 
 // whyUnsigned returns why a name is not signed, and what its organisation can do about that.

@@ -2,22 +2,23 @@ package names
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
+	"github.com/sealmq/sealmq/client/internal/pinstore"
 	"github.com/sealmq/sealmq/internal/org"
-	"github.com/sealmq/sealmq/wire"
+	"github.com/sealmq/sealmq/internal/sys/shell"
 )
 
 // CheckSendingKey returns an error if receivers would refuse new messages, because the organisation has replaced the
-// client's key. During the overlap, it returns when that will be so by this machine's clock. Without enforced names,
-// each receiver's pins decide, and a sender cannot know them.
+// client's key. During the overlap, it returns when that will be so by this machine's clock.
 //
 // margin is how much later than its sealing, by this machine's clock, the nodes may date a message.
 func (d *Directory) CheckSendingKey(ctx context.Context, margin time.Duration) (until time.Time, _ *errs.Error) {
 	self := d.ownClaim()
 	q, err := d.newLookup(self.Name, "")
-	if err != nil || !q.ofName.enforced || wire.CheckPrincipal(self.Name) != nil {
+	if err != nil || !q.ofName.known {
 		return time.Time{}, err
 	}
 	q.enough = func(_, _ []*org.Statement) bool { return true }
@@ -26,7 +27,7 @@ func (d *Directory) CheckSendingKey(ctx context.Context, margin time.Duration) (
 		return time.Time{}, failed
 	}
 	now := d.host.Now()
-	v, _ := d.judgeEnforcedName(keys, &self, now)
+	v, _ := d.judgeName(keys, &self, now)
 	if !v.Other || v.Until.IsZero() {
 		return time.Time{}, nil
 	}
@@ -42,27 +43,69 @@ func (d *Directory) CheckSendingKey(ctx context.Context, margin time.Duration) (
 	return time.Time{}, e
 }
 
-// FindOwnExpiry returns when the client's signed name has expired, or zero if it has not or names are not enforced. It
-// goes by what [Directory.CheckSendingKey] has looked up.
+// FindOwnExpiry returns when the client's signed name has expired, or zero if it has not. It goes by what
+// [Directory.CheckSendingKey] has looked up.
 func (d *Directory) FindOwnExpiry() time.Time {
 	self, now := d.ownClaim(), d.host.Now()
 	q, err := d.newLookup(self.Name, "")
 	v := org.Judge(d.updateName(q, nil).keys, self.Name, self.Keys(), now)
-	if err != nil || !q.ofName.enforced || v.Other || now.Before(v.Until) {
+	if err != nil || v.Other || now.Before(v.Until) {
 		return time.Time{}
 	}
 	return v.Until
 }
 
-// CheckOwnName returns the error with which receivers refuse the client's messages, if they enforce signed names as it
-// does. Otherwise it returns when the client's signed name expires, if that is soon.
+// CheckOwnSignature returns an error if no organisation has ever signed the client's key, so that no receiver would
+// open its message. An expired name passes, because a renewal opens the messages that were sent meanwhile.
+func (d *Directory) CheckOwnSignature(ctx context.Context, owner *pinstore.Claim) *errs.Error {
+	m, err := d.host.Membership()
+	switch {
+	case err != nil:
+		return err
+	case m == nil:
+		return errs.New(errs.CodePermissionDenied, nil, "only a service can send")
+	case owner != nil && d.isSelf(owner):
+		return nil
+	}
+	self, now := d.ownClaim(), d.host.Now()
+	q, err := d.newLookup(self.Name, "")
+	if err != nil {
+		return err
+	}
+	if m.Name != nil && self.HasHadKey(m.Name.Subject, m.Name.Key) {
+		return nil // The nodes may still be storing that statement.
+	}
+	if org.Judge(d.updateName(q, nil).keys, self.Name, self.Keys(), now).EverSigned() {
+		return nil
+	}
+	ctx, stop := context.WithTimeout(ctx, LookupTimeout)
+	defer stop()
+	shown, failed := d.host.FetchStatements(ctx, self.Name, "")
+	if failed != nil {
+		return errs.As(failed)
+	}
+	for _, b := range shown { // Receivers may believe another organisation about this name, and verify for themselves.
+		if s, err := org.ParseAny(b); err == nil && self.HasHadKey(s.Subject, s.Key) {
+			return nil
+		}
+	}
+	// This must not wrap pinstore.ErrUnsigned, for which a topic would only skip the subscriber.
+	e := errs.New(errs.CodeKeyChanged, nil,
+		"the organisation has not signed this identity's key, so receivers would refuse the message")
+	e.Hint = fmt.Sprintf("Sign it in place of any other key, where the organisation's key is: sealmq org sign %s %x",
+		shell.Quote(self.Name), self.Key)
+	return q.ofName.explain(e)
+}
+
+// CheckOwnName returns the error with which receivers refuse the client's messages. Otherwise it returns when the
+// client's signed name expires, if that is soon.
 func (d *Directory) CheckOwnName(ctx context.Context) (ends time.Time, _ *errs.Error) {
 	self := d.ownClaim()
 	q, refused := d.newLookup(self.Name, "")
-	if refused != nil || !q.ofName.enforced {
+	if refused != nil || !q.ofName.known {
 		return ends, refused
 	}
-	found, refused := d.judgeOwner(ctx, q, &self, false)
+	found, refused := d.judgeOwner(ctx, q, &self)
 	if refused != nil {
 		return ends, refused
 	}

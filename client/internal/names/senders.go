@@ -8,7 +8,6 @@ import (
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/pinstore"
 	"github.com/sealmq/sealmq/internal/org"
-	"github.com/sealmq/sealmq/wire"
 )
 
 // Judgement is the decision about the sender of a session. It holds until it expires, or until the pins change.
@@ -81,7 +80,7 @@ func (d *Directory) judgeOtherKey(ctx context.Context, sender, self *pinstore.Cl
 // collectEvidence adds to a claim what its organisation says of it, and what the client requires.
 func (d *Directory) collectEvidence(ctx context.Context, sender *pinstore.Claim) (*pinstore.SenderClaim, *errs.Error) {
 	by, err := d.authorityOf(sender.Name)
-	if err != nil {
+	if err != nil && !d.Offline {
 		return nil, err
 	}
 	v, successor, err := d.findVerdict(ctx, sender, by)
@@ -91,45 +90,48 @@ func (d *Directory) collectEvidence(ctx context.Context, sender *pinstore.Claim)
 	claim := &pinstore.SenderClaim{Claim: *sender, Verdict: v, Successor: successor, KnownOnly: d.KnownOnly}
 	claim.By = by.forPins()
 	switch {
-	case !by.enforced:
 	case v.Signed != nil:
 		claim.Signed = v.Signed.Since
 	case d.Offline:
 		claim.Unverified = d.Unverified
 		claim.Unsigned = sender.Unsigned("is not pinned, and its signed name cannot be looked up without the cluster",
-			"To look it up, add --online, or pin its key in place of any other with sealmq trust add. To open the "+
-				"message without knowing who sent it, add --unverified")
+			"Repeat this when the cluster answers, or pin the key in place of any other with sealmq trust add. To open "+
+				"the message without knowing who sent it, add --unverified")
 	default:
-		claim.Unsigned = sender.Unsigned(whyUnsigned(v))
-		claim.PinCountsUntil = later(by.since, time.Unix(0, 0)) // A scope without a time was always enforced.
+		claim.Unsigned = by.explain(sender.Unsigned(whyUnsigned(v)))
+		claim.PinCountsUntil = d.findEndOfPins(by, v)
 	}
 	claim.Unvouched = claim.Unsigned != nil
 	return claim, nil
 }
 
-// findVerdict returns what an organisation says of a claim, and which key it has signed next if it enforces names. It
-// fails only if the client requires a signature, remembers no valid one, and cannot ask the cluster.
+// findEndOfPins returns by when a message must have been stored for a pin to stand in for a signature. Zero sets no end.
+func (d *Directory) findEndOfPins(by authority, v org.Verdict) time.Time {
+	switch {
+	case d.Exported && !v.EverSigned(): // The pins open such a message without a cluster too.
+		return time.Time{}
+	case by.awaitsMove(): // All mail so far is from before the move.
+		return d.host.Now().Add(statementsFresh)
+	}
+	return later(by.since, time.Unix(0, 0)) // A scope without a time has no mail from before it.
+}
+
+// findVerdict returns what an organisation says of a claim, and which key it has signed next. It fails only if the
+// client remembers no valid signature, and cannot ask the cluster.
 func (d *Directory) findVerdict(ctx context.Context, claim *pinstore.Claim, by authority,
 ) (v org.Verdict, successor [32]byte, _ *errs.Error) {
-	if !by.known || d.Offline || wire.CheckPrincipal(claim.Name) != nil {
+	if !by.known || d.Offline {
 		return v, successor, nil
 	}
 	now := d.host.Now()
-	judge := func(keys []*org.Statement) org.Verdict { return org.Judge(keys, claim.Name, claim.Keys(), now) }
-	q := lookup{name: claim.Name, ofName: by, timeout: optionalLookupTimeout}
-	q.enough = func(keys, _ []*org.Statement) bool { return len(keys) == 0 || judge(keys).EverSigned() }
-	if by.enforced {
-		q.timeout = LookupTimeout
-		q.enough = func(keys, _ []*org.Statement) bool { return judge(keys).SignsKey(claim.Key) }
+	q := lookup{name: claim.Name, ofName: by}
+	q.enough = func(keys, _ []*org.Statement) bool {
+		return org.Judge(keys, claim.Name, claim.Keys(), now).SignsKey(claim.Key)
 	}
 	keys, _, failed := d.findStatements(ctx, q)
-	if by.enforced {
-		v, successor = d.judgeEnforcedName(keys, claim, now)
-	} else {
-		v = judge(keys)
-	}
+	v, successor = d.judgeName(keys, claim, now)
 	v.Retired = d.updateName(q, nil).retired
-	if v.Signed != nil || !by.enforced {
+	if v.Signed != nil {
 		return v, successor, nil
 	}
 	return v, successor, failed

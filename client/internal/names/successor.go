@@ -7,7 +7,6 @@ import (
 
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/internal/org"
-	"github.com/sealmq/sealmq/wire"
 )
 
 // FindSigningTime returns since when the organisation signs a key for the client's name, as far as it can find that
@@ -39,7 +38,7 @@ func (d *Directory) CheckSoleSuccessor(ctx context.Context, later ...[32]byte) e
 
 func (d *Directory) findOwnStatements(ctx context.Context, cached bool) ([]*org.Statement, *errs.Error) {
 	q, err := d.newLookup(d.host.Identity().Name(), "")
-	if err != nil || !q.ofName.known || d.Offline || wire.CheckPrincipal(q.name) != nil {
+	if err != nil || !q.ofName.known || d.Offline {
 		return nil, err
 	}
 	q.enough = func(_, _ []*org.Statement) bool { return cached }

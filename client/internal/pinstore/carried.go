@@ -101,9 +101,6 @@ func (c *carriedPins) applyRule(rule func(*pinned) (pinChange, error)) error {
 		if change == nil {
 			return nil, refused
 		}
-		if c.unsaved && !all.isKnownOnly() {
-			c.host.warnUnwritten(errors.New("the credentials have no state directory, and names are not enforced"))
-		}
 		return func(all *pinned, w *pinWrite) {
 			defer all.overlayCarried(file)()
 			change(all, w)

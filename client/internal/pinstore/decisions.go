@@ -77,6 +77,28 @@ func (p *Store) AllowEarlier(name string, key [32]byte, before time.Time) (until
 	return until, err
 }
 
+// AllowImported is [Store.AllowEarlier] for a sender of imported messages that the organisation has never signed. It
+// covers what the pins alone would open now, and reports whether that is any message of the sender.
+func (p *Store) AllowImported(sender Claim) (opens bool, _ error) {
+	var s Standing
+	var consent time.Time
+	sender.Unvouched = true
+	err := p.readPins(func(all *pinned) {
+		s, _, _ = all.judgeClaim(&sender, true)
+		k, _ := all.effectivePin(sender.Name)
+		consent, _ = k.consentFor(sender.Key)
+	})
+	before := sender.Accept(s).Until
+	if err != nil || s.Trust == "" || !before.IsZero() && consent.After(before) {
+		return s.Trust != "", err
+	}
+	if before.After(time.Now()) {
+		before = time.Time{}
+	}
+	_, err = p.AllowEarlier(sender.Name, sender.Key, before)
+	return true, err
+}
+
 // hasKey returns a predicate that matches the former key with these bytes.
 func hasKey(key [32]byte) func(formerKey) bool { return func(f formerKey) bool { return f.key == key } }
 

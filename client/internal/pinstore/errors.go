@@ -1,6 +1,7 @@
 package pinstore
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strings"
@@ -22,6 +23,27 @@ var (
 
 // ErrJustReplaced marks the refusal of an owner's former key while a rekey may still be transferring its mailboxes.
 var ErrJustReplaced = errors.New("the key was replaced a moment ago")
+
+// ErrBeforeMove marks a refusal by a client that was upgraded before its cluster had moved to signed names.
+var ErrBeforeMove = errors.New("the move to signed names is not finished")
+
+// beforeMoveError is the cause of a refusal, which may be nil, and is also ErrBeforeMove.
+type beforeMoveError struct{ cause error }
+
+func (e beforeMoveError) Error() string { return cmp.Or(e.cause, ErrBeforeMove).Error() }
+
+func (e beforeMoveError) Unwrap() error { return e.cause }
+
+func (beforeMoveError) Is(target error) bool { return target == ErrBeforeMove }
+
+// BeforeMove returns a copy of a refusal that is [ErrBeforeMove], and whose hint says how to finish the move.
+func BeforeMove(refused *errs.Error) *errs.Error {
+	e := *refused
+	e.Err = beforeMoveError{e.Err}
+	e.Hint = "The cluster has not finished its move to signed names. Run this where the CAs are, and follow what it " +
+		"prints: sealmq org init. " + e.Hint
+	return &e
+}
 
 // KeyChangedError means that an identity has a different key than the pinned one. It is part of the public API, with
 // all its exported fields and methods, through an alias in package client.
@@ -66,24 +88,13 @@ func (e needsTitleError) Unwrap() error { return e.OwnerChangedError }
 func (e needsTitleError) Error() string {
 	title := shell.Quote(e.Offered) + " " + shell.Quote(e.mailbox)
 	advice := "sign a new title for this very mailbox and its new owner, where the organisation's key is: " +
-		"sealmq org title " + title
+		"sealmq org title " + title + " --yes"
 	if e.hasOlder {
 		advice = "end the new owner's title and sign it anew, where the organisation's key is: " +
-			"sealmq org withdraw " + title + " && sealmq org title " + title
+			"sealmq org withdraw " + title + " && sealmq org title " + title + " --yes"
 	}
 	return fmt.Sprintf("the owner of the mailbox has changed: pinned %q, now %q. If that is right, %s",
 		e.Pinned, e.Offered, advice)
-}
-
-// underOwnNameError is the OwnerChangedError of a mailbox whose name alone has implied that the client owns it.
-type underOwnNameError struct{ *OwnerChangedError }
-
-func (e underOwnNameError) Unwrap() error { return e.OwnerChangedError }
-
-func (e underOwnNameError) Error() string {
-	return fmt.Sprintf("the mailbox is under this service's name, but %q owns it without a title. If that is right, "+
-		"send with --owner %s or client.Owner, or run this where the organisation's key is: sealmq org title %[2]s "+
-		"MAILBOX", e.Offered, shell.Quote(e.Offered))
 }
 
 // NameError means that an identity is rejected for any other reason. It is part of the public API, with all its
@@ -149,19 +160,6 @@ func (c *Claim) unknownNameError() *errs.Error {
 	return c.newRefusal("is not known, and only known services are trusted",
 		"Ask the service's owner for the output of sealmq id show --key, and pin that in place of any other key: "+
 			"sealmq trust add NAME KEY")
-}
-
-// Unverified returns the error for a named subscriber that would be a first contact.
-func (c *Claim) Unverified() *errs.Error {
-	return c.newRefusal("is neither signed by the organisation nor pinned",
-		"Ask the service's owner for the output of sealmq id show --key, and pin that in place of any other key: "+
-			"sealmq trust add NAME KEY")
-}
-
-// OnlyForReplies returns the error for another message than a reply; see OwnerClaim.ReplyOnly.
-func (c *Claim) OnlyForReplies() *errs.Error {
-	return c.newRefusal("owns a mailbox under this service's name without a title, and is accepted only for replies",
-		"If the message is meant for NAME, pass that name with --owner or client.Owner")
 }
 
 // refuseBlocked returns the error for a claim to a blocked name. Its hint depends on the cause of the block.

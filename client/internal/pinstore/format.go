@@ -83,7 +83,6 @@ func parsePins(file string, b []byte) (pinned, error) {
 		if all.owners[t.Key], err = parseOwner(t); err != nil {
 			return all, err
 		}
-		all.countHome(t.Key, all.owners[t.Key].name, 1)
 	}
 	return all, nil
 }

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// Under enforced names, the overlap of a former key counts from the organisation's signature for its successor. This
-// file has what the pins add to that rule. names/testdata/following.json has its vectors.
+// The overlap of a former key counts from the organisation's signature for its successor. This file has what the pins
+// add to that rule. names/testdata/following.json has its vectors.
 
 // sightingsMax is how many sightings the pins remember.
 const sightingsMax = 1024

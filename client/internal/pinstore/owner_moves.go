@@ -13,10 +13,9 @@ import (
 // TitleClaim is what the organisation of a mailbox says about its owner. It is zero unless the client has met the owner
 // itself.
 type TitleClaim struct {
-	At       time.Time // when the client has asked
-	By       Authority
-	Enforced bool
-	Exact    time.Time // when a valid title for this very name and mailbox was signed, or zero
+	At    time.Time // when the client has asked
+	By    Authority
+	Exact time.Time // when a valid title for this very name and mailbox was signed, or zero
 }
 
 // ownerOrigin says how the client came to pin an owner. It is zero for the pins of people and of older programs.
@@ -36,7 +35,7 @@ func (c *OwnerClaim) pinOwner(former string) pinChange {
 	if !c.Title.By.Exists {
 		origin.marks |= markOlder
 	}
-	if c.Name == c.Me || c.Named || c.MayAwaitReplies() {
+	if c.Name == c.Me || c.Wanted != nil || c.Asker != nil {
 		origin.marks |= markAdded
 	}
 	if c.Title.At.IsZero() || !origin.isLearned() && former == "" {
@@ -59,7 +58,7 @@ func (all *pinned) setOrigin(mailbox, name string, origin ownerOrigin) {
 // mayYield reports whether a newer title would let a claim take the place of the pinned owner.
 func (all *pinned) mayYield(box owner, c *OwnerClaim) bool {
 	isReply := c.Wanted != nil && !c.Wanted.isByName()
-	if !c.Title.Enforced || !box.origin.isLearned() || box.name == c.Me || isReply ||
+	if !c.Title.By.Exists || !box.origin.isLearned() || box.name == c.Me || isReply ||
 		c.Wanted.Check(&c.Claim) != nil || c.Asker.Check(&c.Claim) != nil {
 		return false
 	}
@@ -75,7 +74,7 @@ func (all *pinned) mayYield(box owner, c *OwnerClaim) bool {
 
 // findOtherOwner returns the name of the pinned owner if the claim would have to replace it, and otherwise "".
 func (all *pinned) findOtherOwner(c *OwnerClaim) string {
-	if box, found := all.ownerOf(c.Mailbox); found && box.name != c.Name && !all.isPresumedOwn(c) {
+	if box, found := all.ownerOf(c.Mailbox); found && box.name != c.Name {
 		return box.name
 	}
 	return ""
@@ -88,7 +87,7 @@ func (all *pinned) judgeOtherOwner(box owner, c *OwnerClaim) (pinChange, error) 
 	if mayYield && c.Title.Exact.UnixMilli() > box.origin.millis {
 		return putOwner(c.Mailbox, "").and(c.pinOwner(box.name)), nil
 	}
-	change, err := all.refuseRival(c, box.name)
+	change, err := all.refuseRival(box, c)
 	if changed, is := errors.AsType[*OwnerChangedError](err); is && mayYield {
 		err = needsTitleError{changed, c.Mailbox, !c.Title.Exact.IsZero()}
 	}

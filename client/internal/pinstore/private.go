@@ -13,11 +13,7 @@ func (p *Store) OpenPrivate(path string) error {
 // copyChange writes a change of private pins to their files. If that fails, Sync tries again.
 func (p *Store) copyChange(w *pinWrite) {
 	w.whole = w.whole || !p.isCopyIntact()
-	err := p.writeChange(w)
-	p.copyLags = err != nil
-	if err != nil {
-		p.warnUnwritten(err)
-	}
+	p.copyLags = p.writeChange(w) != nil
 }
 
 // repairCopy writes the files of private pins again if they are missing or lack a change.

@@ -3,7 +3,6 @@ package pinstore
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
@@ -62,7 +61,6 @@ type Claim struct {
 	Lineage   lineage.Lineage // verified
 	By        Authority
 
-	// These are set only if the client requires the organisation's signature.
 	Signed    time.Time // since when the organisation has signed the key
 	Unvouched bool      // the client has no valid signature for this key
 }
@@ -306,7 +304,7 @@ func (c *Claim) CheckHeir(owner *Claim) error {
 
 const (
 	ownersMax = 1 << 16
-	// certainOwnersMax is up to how many owners the client also pins its own mailboxes, and those whose owner it names.
+	// certainOwnersMax is up to how many owners the client pins its own mailboxes, and those whose owner it names.
 	certainOwnersMax = ownersMax * 3 / 4
 )
 
@@ -320,9 +318,6 @@ type owner struct {
 type OwnerClaim struct {
 	Claim
 	KnownOnly bool // names that are not pinned are refused
-	Titled    bool // the organisation has signed that the name may own the mailbox
-	Named     bool // a publisher has named this owner
-	ReplyOnly bool // the owner gets only the messages that require it, and is not pinned as the owner
 	Title     TitleClaim
 	Cluster   string
 	Mailbox   string
@@ -330,14 +325,6 @@ type OwnerClaim struct {
 	Wanted    *Expected // by the message that is being sent; may be nil
 	Asker     *Expected // who has named the mailbox for answers; may be nil
 }
-
-// isCertain reports whether the client has a reason for this owner, whatever the mailbox is called.
-func (c *OwnerClaim) isCertain() bool {
-	return c.Name == c.Me || c.Wanted.isByName() || c.Named || c.Titled
-}
-
-// MayAwaitReplies reports whether the client may have to answer a request in the mailbox.
-func (c *OwnerClaim) MayAwaitReplies() bool { return c.Wanted != nil || c.Asker != nil }
 
 // Expected is who must own a mailbox: a key or one of its successors, else a name.
 type Expected struct {
@@ -362,67 +349,22 @@ func (e *Expected) Check(c *Claim) error {
 		"If replies are meant to go to NAME, pass that name with client.Owner when you send")
 }
 
-// isUnderName reports whether a mailbox has the name, or begins with the name and a dot.
-func isUnderName(mailbox, name string) bool {
-	rest, has := strings.CutPrefix(mailbox, name)
-	return has && (rest == "" || rest[0] == '.')
-}
-
-// homeOf returns the longest name that a mailbox is under and that owns another mailbox under it, if there is one.
-func (all *pinned) homeOf(mailbox string) string {
-	for name := mailbox; name != ""; name = name[:max(0, strings.LastIndexByte(name, '.'))] {
-		if all.homes[name] > 0 || all.file != nil && all.file.homes[name] > 0 {
-			return name
-		}
-	}
-	return ""
-}
-
-// isPresumedOwn reports whether the client is pinned as the owner of a mailbox only because it has refused another
-// owner there for the mailbox's name. It has never seen a key record of its own for that mailbox.
-func (all *pinned) isPresumedOwn(c *OwnerClaim) bool {
-	box, _ := all.ownerOf(c.Mailbox)
-	records := all.placeOf(c.Mailbox).records[c.Mailbox]
-	return box.name == c.Me && box.offered != "" && len(records) == 0 && all.homeOf(c.Mailbox) == c.Me
-}
-
 // judgeOwner compares the name of a mailbox's owner with the pins.
 func (all *pinned) judgeOwner(c *OwnerClaim) (pinChange, error) {
 	if box, found := all.ownerOf(c.Mailbox); found && box.name == c.Name {
 		return all.confirmOwner(c)
-	} else if all.findOtherOwner(c) != "" {
+	} else if found {
 		return all.judgeOtherOwner(box, c)
 	}
 	if err := c.Wanted.Check(&c.Claim); err != nil {
 		return nil, err
 	}
-	home := all.homeOf(c.Mailbox)
-	certain := c.Name == home || c.isCertain()
-	if home != "" && !certain && !c.ReplyOnly {
-		return all.refuseRival(c, home)
-	}
-	notAsker := c.Asker.Check(&c.Claim)
-	if notAsker != nil && !all.hasPin(c.Name) && !certain && c.Wanted == nil {
-		return nil, notAsker
-	}
-	if c.ReplyOnly { // Otherwise a request could claim any mailbox under the client's name.
-		return nil, nil
-	}
-	// Mailboxes whose owner is known without a pin leave room for first contacts, which are refused without one.
-	room := ownersMax
-	switch {
-	case c.Name == c.Me, c.Wanted.isByName():
+	room := ownersMax / 2 // An owner has a title, and so needs no pin.
+	if c.Name == c.Me || c.Wanted.isByName() {
 		room = certainOwnersMax
-	case c.Name == home, c.Wanted != nil, c.Asker != nil && notAsker == nil, c.Titled: // there can be any number
-		room = ownersMax / 2
-	case len(all.owners) >= ownersMax:
-		return nil, errPinsFull
 	}
 	if len(all.owners) >= room {
 		return nil, nil
-	}
-	if all.isPresumedOwn(c) {
-		return putOwner(c.Mailbox, "").and(c.pinOwner("")), nil
 	}
 	return c.pinOwner(""), nil
 }
@@ -444,17 +386,13 @@ func (all *pinned) confirmOwner(c *OwnerClaim) (pinChange, error) {
 	return nil, nil
 }
 
-// refuseRival refuses an owner, and notes it for somebody to accept.
-func (all *pinned) refuseRival(c *OwnerClaim, rightful string) (change pinChange, err error) {
-	box, found := all.ownerOf(c.Mailbox)
+// refuseRival refuses another owner than the pinned one, and notes it for somebody to accept.
+func (all *pinned) refuseRival(box owner, c *OwnerClaim) (change pinChange, err error) {
 	if !c.From(c.Name) && all.pinOf(c.Name).Key != c.Key && c.Name != c.Me {
 		return nil, c.otherPrincipalError()
 	}
-	if (found || len(all.owners) < ownersMax) && (box.offered != c.Name || all.rivals[c.Mailbox].Key != c.Key) {
-		change = offerOwner(c.Mailbox, rightful, c.firstPin())
+	if box.offered != c.Name || all.rivals[c.Mailbox].Key != c.Key {
+		change = offerOwner(c.Mailbox, box.name, c.firstPin())
 	}
-	if rightful == c.Me && (!found || all.isPresumedOwn(c)) {
-		return change, underOwnNameError{&OwnerChangedError{rightful, c.Name}}
-	}
-	return change, &OwnerChangedError{rightful, c.Name}
+	return change, &OwnerChangedError{box.name, c.Name}
 }

@@ -1,7 +1,6 @@
 package pinstore
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -20,7 +19,7 @@ import (
 type SenderClaim struct {
 	Claim
 	Verdict   org.Verdict
-	Successor [32]byte // the key that the organisation has signed next, if the client enforces names
+	Successor [32]byte // the key that the organisation has signed next
 	KnownOnly bool     // names that are not pinned are refused
 	// Self is the client's own claim if the sender has its name. The client then knows that the sender's key is not
 	// the present one, so a node must show the statement that has replaced it.
@@ -28,8 +27,8 @@ type SenderClaim struct {
 	// Saved is set if the client has the sender's private key among its own. It then judges the key as a partner does.
 	Saved bool
 
-	// Unsigned is set if the client requires the organisation's signature, and has no valid one. It is the error for
-	// the messages that are refused for that reason.
+	// Unsigned is set unless the sender has a valid signature. It is the error for the messages that are refused for
+	// that reason.
 	Unsigned *errs.Error
 	// A pin can stand in for that signature, for messages that were stored by PinCountsUntil. Zero sets no end.
 	PinCountsUntil time.Time
@@ -40,8 +39,7 @@ type SenderClaim struct {
 type Acceptance struct {
 	Trust string
 	Moved bool // the pin has moved to the sender's key
-	// Unless Until is zero, Trust holds only for messages that were stored by then. A later one is refused with Late,
-	// or is a first contact if that is nil.
+	// Unless Until is zero, Trust holds only for messages that were stored by then. A later one is refused with Late.
 	Until time.Time
 	Late  *errs.Error
 }
@@ -120,7 +118,7 @@ func (all *pinned) judgeByEvidence(c *SenderClaim) (Acceptance, pinChange, error
 
 // judgeByPastStatement accepts the earlier messages of a key that was signed, and that the pins do not know.
 func (all *pinned) judgeByPastStatement(c *SenderClaim, knownOnly bool) (a Acceptance, ok bool) {
-	if c.Verdict.Until.IsZero() || knownOnly || c.Unsigned == nil && !c.wasReplaced() {
+	if c.Verdict.Until.IsZero() || knownOnly {
 		return a, false
 	}
 	a = Acceptance{Trust: TrustFormer, Until: c.Verdict.Until, Late: c.Unsigned}
@@ -131,7 +129,6 @@ func (all *pinned) judgeByPastStatement(c *SenderClaim, knownOnly bool) (a Accep
 	if _, isFormer := k.asFormer(c.Key); isFormer || k.Blocked || slices.Contains(c.Keys(), k.Key) {
 		return a, false
 	}
-	a.Late = cmp.Or(a.Late, c.Replaced())
 	// A node may be hiding that the pinned key has replaced this one.
 	if end := k.FirstSeen.Add(org.Overlap); !c.wasReplaced() && c.Verdict.Since.Before(k.FirstSeen) &&
 		end.Before(a.Until) {
@@ -162,13 +159,19 @@ func (c *Claim) Accept(s Standing) Acceptance {
 
 // refuseUnsigned returns Unsigned with the next step that opens the sender's earlier messages.
 func (c *SenderClaim) refuseUnsigned(pinned bool) *errs.Error {
-	switch {
-	case c.PinCountsUntil.IsZero():
+	if c.PinCountsUntil.IsZero() {
 		return c.Unsigned
-	case pinned:
-		return c.adviseConsent(c.Unsigned)
 	}
-	return c.withTrustCommand(c.Unsigned, "add")
+	command := "add"
+	if pinned {
+		command = "allow-earlier"
+	}
+	advised := c.withTrustCommand(c.Unsigned, command)
+	if !c.Verdict.EverSigned() {
+		advised.Hint += fmt.Sprintf(". To open them for every receiver, run this where the organisation's key is: "+
+			"sealmq org sign %s %x --earlier", shell.Quote(c.Name), c.Key)
+	}
+	return advised
 }
 
 func (c *Claim) distrustedError() *errs.Error {

@@ -22,7 +22,6 @@ type pinned struct {
 
 	sightings []sighting
 
-	homes     map[string]int // how many mailboxes a name owns under that name
 	knownOnly bool
 
 	file *pinned // the pins in the credentials, or nil
@@ -37,7 +36,7 @@ type heldName struct {
 func newPinned() pinned {
 	return pinned{
 		pins: map[string]Pin{}, owners: map[string]owner{}, notes: map[string]pinNote{}, rivals: map[string]knownName{},
-		records: map[string][]*Record{}, homes: map[string]int{},
+		records: map[string][]*Record{},
 	}
 }
 
@@ -45,7 +44,7 @@ func (all *pinned) clone() pinned {
 	return pinned{
 		maps.Clone(all.pins), maps.Clone(all.owners), maps.Clone(all.notes), maps.Clone(all.rivals),
 		maps.Clone(all.records), slices.Clone(all.held), all.sightings,
-		maps.Clone(all.homes), all.knownOnly, all.file,
+		all.knownOnly, all.file,
 	}
 }
 
@@ -114,24 +113,14 @@ func (all *pinned) putName(k knownName) {
 
 // setOwner gives a mailbox another owner, or none if name is empty.
 func (all *pinned) setOwner(mailbox, name string) {
-	before := all.owners[mailbox].name
-	if before == name {
+	if all.owners[mailbox].name == name {
 		return
 	}
-	all.countHome(mailbox, before, -1)
-	all.countHome(mailbox, name, 1)
 	delete(all.rivals, mailbox)
 	delete(all.records, mailbox)
 	delete(all.owners, mailbox)
 	if name != "" {
 		all.owners[mailbox] = owner{name: name}
-	}
-}
-
-// countHome adds n to the number of mailboxes that a name owns under that name, if the mailbox is under it.
-func (all *pinned) countHome(mailbox, name string, n int) {
-	if isUnderName(mailbox, name) {
-		all.homes[name] += n
 	}
 }
 

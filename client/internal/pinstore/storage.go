@@ -177,7 +177,7 @@ func (s *storedPins) loadBase(ctx context.Context, head pinsHead, headVersion st
 
 func damagedPins(err error) error {
 	e := errs.New(errs.CodeBadSeal, err, "the value %q in the storage", pinsHeadName)
-	e.Hint = "Restore it from a copy. If you delete it, all pins are lost and every identity is treated as new"
+	e.Hint = "Restore it from a copy. If you delete it, all pins and blocks are lost"
 	return e
 }
 

@@ -1,5 +1,5 @@
-// Package pinstore decides which identity key belongs to a name and who owns a mailbox, by trust on first use, and
-// stores these decisions.
+// Package pinstore remembers which identity key a name has and who owns a mailbox, so that no node can bring back an
+// earlier one, and it stores what a person has decided about names. Package names checks the signatures first.
 //
 // A rule is a function that reads the pins, and returns a refusal, a change, or both. It changes nothing itself.
 // Store.decide first asks the rule about the current pins. If a change results, it locks out other processes, loads
@@ -60,10 +60,9 @@ type Store struct {
 	private  bool // the files are only a copy; see OpenPrivate
 	copyLags bool // they lack a change; turn guards it
 
-	changes  atomic.Uint64 // rises whenever a sender may stand otherwise
-	looked   atomic.Int64  // when revision last looked at the files, unix nanoseconds
-	log      atomic.Pointer[slog.Logger]
-	enforced atomic.Pointer[func() bool] // see LogTo
+	changes atomic.Uint64 // rises whenever a sender may stand otherwise
+	looked  atomic.Int64  // when revision last looked at the files, unix nanoseconds
+	log     atomic.Pointer[slog.Logger]
 
 	Context context.Context // ends the wait of a person's change for the lock; may be nil
 	lock    store.Lock      // taken before turn, so that readers do not wait for another process
@@ -76,7 +75,6 @@ type Store struct {
 	front, end int64       // where the front of pins.seen ends, and its last whole entry
 	soon       *time.Timer // replaces the files
 	readOnly   bool
-	warned     bool   // that new pins are lost
 	sawArrival bool   // see NoteArrival
 	kept       []byte // entries that could not be written
 }
@@ -87,12 +85,8 @@ func (p *Store) Open(path string) error {
 	return p.readPins(func(*pinned) {})
 }
 
-// LogTo sets the logger for problems that no call returns. enforced reports whether the client refuses unsigned names,
-// which protects it without pins.
-func (p *Store) LogTo(log *slog.Logger, enforced func() bool) {
-	p.hostStore().enforced.Store(&enforced)
-	p.hostStore().log.Store(log)
-}
+// LogTo sets the logger for problems that no call returns.
+func (p *Store) LogTo(log *slog.Logger) { p.hostStore().log.Store(log) }
 
 // hostStore returns the store that keeps what p learns.
 func (p *Store) hostStore() *Store {
@@ -100,14 +94,6 @@ func (p *Store) hostStore() *Store {
 		return p.carried.host
 	}
 	return p
-}
-
-// warnUnwritten says once that new pins are lost, if the client depends on them.
-func (p *Store) warnUnwritten(cause error) {
-	if log := p.log.Load(); log != nil && !p.warned && !(*p.enforced.Load())() {
-		p.warned = true
-		log.Warn("cannot write the pins; new pins will be lost when this process exits", "error", cause)
-	}
 }
 
 // siblingPath returns the path of pins.toml with another suffix.
@@ -191,7 +177,6 @@ func (p *Store) applyRule(rule func(*pinned) (pinChange, error)) error {
 			}
 			return fmt.Errorf("%w: %w", errUnwritten, err)
 		}
-		p.warnUnwritten(err)
 	}
 	apply()
 	if p.readOnly && len(p.kept) < pinsBytes {
@@ -398,7 +383,7 @@ func (p *Store) restoreUnwritten() error {
 	}
 	loaded := p.all.clone()
 	_, err := p.all.readAppended(p.kept)
-	for name := range loaded.pins { // A first contact must not undo a person's later decision, such as a block.
+	for name := range loaded.pins { // A learned pin must not undo a person's later decision, such as a block.
 		k, _ := loaded.effectivePin(name)
 		if k.Blocked || k.hasAny() || k.marks&markAdded != 0 {
 			p.all.putName(k)

@@ -55,11 +55,16 @@ func (p *Store) Check(name string, key [32]byte) (isNew bool, err error) {
 // CheckOwner compares the owner of a mailbox with the pinned one, and pins the first owner.
 func (p *Store) CheckOwner(mailbox, name string) error {
 	return p.decidePatiently(func(all *pinned) (pinChange, error) {
-		return all.judgeOwner(&OwnerClaim{Mailbox: mailbox, Claim: Claim{Name: name}})
+		if _, found := all.ownerOf(mailbox); found {
+			return all.judgeOwner(&OwnerClaim{Mailbox: mailbox, Claim: Claim{Name: name}})
+		} else if len(all.owners) >= ownersMax {
+			return nil, errPinsFull
+		}
+		return putOwner(mailbox, name), nil
 	})
 }
 
-// Add pins a key before the first contact.
+// Add pins a key on a person's word.
 func (p *Store) Add(name string, key [32]byte, principal string) (added Pin, err error) {
 	if err := envelope.CheckIdentity(name, key); err != nil {
 		return added, errs.New(errs.CodeBadRequest, err, "")

@@ -52,18 +52,6 @@ func (p *Store) OwnerOf(mailbox string) (name string, err error) {
 	return name, err
 }
 
-// IntrudesAtHome reports whether only a title can admit an owner, because the name of the mailbox implies the client.
-func (p *Store) IntrudesAtHome(c *OwnerClaim) (intrudes bool, err error) {
-	if c.isCertain() || c.Me == "" || !isUnderName(c.Mailbox, c.Me) {
-		return false, nil
-	}
-	err = p.readPins(func(all *pinned) {
-		_, found := all.ownerOf(c.Mailbox)
-		intrudes = !found && all.homeOf(c.Mailbox) == c.Me || all.isPresumedOwn(c)
-	})
-	return intrudes, err
-}
-
 // Recall returns a copy of the newest key record of a mailbox. It returns nil if there is none, or if the key of its
 // owner is neither pinned nor the client's own.
 func (p *Store) Recall(cluster, mailbox string, own func(string, [32]byte) bool) (n *Record, err error) {

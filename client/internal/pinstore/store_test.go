@@ -91,8 +91,8 @@ func TestNewSenderCostsTheSameBesideMany(t *testing.T) {
 	}
 }
 
-// A partner with a mailbox for each question, and a service with many of its own, leave room for first contacts.
-func TestManyMailboxesLeaveRoomForPartners(t *testing.T) {
+// A partner with a mailbox for each question leaves room for the mailboxes of the client itself.
+func TestManyMailboxesOfAPartnerLeaveRoom(t *testing.T) {
 	all := newPinned()
 	meet := func(mailbox, name string) {
 		change, err := all.judgeOwner(&OwnerClaim{Claim: Claim{Name: name}, Mailbox: mailbox, Me: "me"})
@@ -102,14 +102,12 @@ func TestManyMailboxesLeaveRoomForPartners(t *testing.T) {
 			change(&all, new(pinWrite))
 		}
 	}
-	for _, name := range []string{"shop", "me"} {
-		for i := range ownersMax {
-			meet(fmt.Sprint(name, ".", i), name)
-		}
-		meet("after-"+name, "bob")
-		if all.owners[name+".0"].name != name || all.owners["after-"+name].name != "bob" {
-			t.Errorf("no room for %s, or after it", name)
-		}
+	for i := range ownersMax {
+		meet(fmt.Sprint("shop.", i), "shop")
+	}
+	meet("own", "me")
+	if all.owners["shop.0"].name != "shop" || all.owners["own"].name != "me" {
+		t.Error("there is no room for the partner, or after it")
 	}
 }
 

@@ -97,6 +97,8 @@ type Transport struct {
 	urgent   chan struct{}    // has room for one signal, that a node has announced an urgent renewal
 	health   health
 
+	hasJoined atomic.Bool // RequireOrganisation has passed, and need not look at the files again.
+
 	ctx     context.Context // ends with Close
 	cancel  context.CancelCauseFunc
 	running sync.WaitGroup

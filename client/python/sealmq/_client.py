@@ -157,7 +157,7 @@ class Client:
         """Send a copy to each mailbox that matches a pattern such as "orders.created.>".
 
         Args:
-            owners: Services whose mailboxes get a copy without a signed title, where names are not enforced.
+            owners: Services that must not be skipped. Without a signed title, their copies fail.
             require_all: Treat a mailbox that would be skipped as a failure.
             timeout: How long this call waits, in place of the client's timeout.
 

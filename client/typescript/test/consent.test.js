@@ -5,9 +5,10 @@ import { once } from 'node:events'
 import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { after, test } from 'node:test'
 import { setTimeout } from 'node:timers/promises'
-import { PublishError } from 'sealmq'
+import { Connection } from '../dist/client/conn/connection.js'
+import { Credentials } from '../dist/client/conn/credentials.js'
 import { PATIENCE } from '../dist/client/files/lock.js'
-import { Cluster, edit, next } from './cluster.js'
+import { Cluster, counts, edit, next, until } from './cluster.js'
 
 const cluster = await Cluster.start()
 after(() => cluster.end())
@@ -15,9 +16,7 @@ await cluster.go('org withdraw * >')
 for (const name of ['org.key', 'org.pem', 'signed']) rmSync(cluster.path(`c/ca/${name}`), { recursive: true })
 const file = (name) => cluster.path(`c/id/${name}`)
 const keyOf = async (name) => (await cluster.go(`--as ${name} id show --key`)).trim()
-const [ann, bob] = [await cluster.client('ann'), await cluster.client('bob')]
-for (const name of ['news.bob', 'ann.jobs', 'ann.titled']) await bob.ensureMailbox(name)
-await ann.ensureMailbox('ann')
+for (const name of ['ann', 'bob']) await cluster.identity(name)
 cluster.host('ann', 'far')
 renameSync(file('far'), cluster.path('far'))
 const newHost = (as) => cluster.client(cluster.host('ann', as))
@@ -28,43 +27,41 @@ function writeUnmarkedPin(host, key) {
   writeFileSync(file(`${host}/pins.toml`), text, { mode: 0o600 })
 }
 
-test('without an organisation, a named subscriber is a first contact with a warning', async () => {
-  await ann.publish('news.*', 'x', { allowOwners: ['bob'] })
-  assert.match(ann.troubles.join(), /"bob" .* is a first contact/)
-})
-
-test('with one, it needs a signed name or an earlier pin', async () => {
-  await (await cluster.client('cat')).ensureMailbox('news.cat')
-  const key = await keyOf('cat')
-  renameSync(file('cat/identity.key'), cluster.path('cat.key')) // so that it is not signed
-  await cluster.go('org init --offline')
-  await cluster.go('renew')
-  const client = await newHost('publisher')
-  const publish = () => client.publish('news.*', 'x', { allowOwners: ['bob', 'cat'] })
-  for (const e of [await publish().catch((e) => e), await publish().catch((e) => e)]) {
-    assert.ok(e instanceof PublishError)
-    assert.deepEqual([e.code, e.results.map((r) => !!r.sent), e.skipped], ['key_changed', [true, false], []])
-  }
-  await client.pins.add('cat', key)
-  await publish()
-})
-
-test("another owner under the client's own name needs a title", async () => {
-  await cluster.go('org title bob ann.titled')
-  await assert.rejects(ann.send('ann.jobs', 'x'), /key_changed: .*"bob" owns it without a title/)
+let ann, bob
+test('a client without an organisation says what to do, and later fetches its renewal', async () => {
+  const refusal = { code: 'config', hint: /sealmq org init/ }
+  await assert.rejects(newHost('ann-early'), refusal)
+  const lazy = await cluster.client(cluster.host('bob', 'bob-early'), { lazy: true })
+  await assert.rejects(lazy.ensureMailbox('early').then(() => lazy.receive('early')), refusal)
+  await until(() => lazy.health().error?.code === 'config')
+  await cluster.go('org init')
+  for (const title of ['bob ann.titled', 'bob early', 'ann ann']) await cluster.go(`org title ${title}`)
+  await lazy.ensureMailbox('early')
+  assert.deepEqual(await lazy.receive('early'), [])
+  ann = await cluster.client('ann-early')
+  bob = await cluster.client('bob')
+  await bob.ensureMailbox('ann.titled')
+  await ann.ensureMailbox('ann')
   await ann.send('ann.titled', 'x')
 })
 
-test('a reply reaches such an owner, and gives the mailbox to nobody', async () => {
-  await bob.ensureMailbox('ann.replies.bob')
-  await bob.send('ann', 'x', { replyTo: 'ann.replies.bob' })
-  const request = await next(ann, 'ann')
-  await request.ack()
-  await request.reply('first')
-  await assert.rejects(ann.send('ann.replies.bob', 'x'), /only for replies/)
-  await request.reply('second')
-  await ann.publish('ann.replies.*', 'x', { allowOwners: ['bob'] })
-  await ann.send('ann.replies.bob', 'the owner was named')
+test('before the move to signed names is finished, a refused message uses no attempt', async (t) => {
+  await bob.ensureMailbox('bob.early')
+  await cluster.go('org title bob bob.early')
+  await ann.send('bob.early', 'x')
+  const { get } = Object.getOwnPropertyDescriptor(Credentials.prototype, 'membership')
+  t.mock.getter(Credentials.prototype, 'membership', function () {
+    return { ...get.call(this), enforced: 0 }
+  })
+  const { request } = Connection.prototype
+  t.mock.method(Connection.prototype, 'request', async function (name, ...rest) {
+    const reply = await request.call(this, name, ...rest)
+    return name === 'statement_list' ? { ...reply, statements: [] } : reply
+  })
+  const early = await cluster.client(cluster.host('bob', 'bob-unmoved'))
+  await assert.rejects(early.receive('bob.early'), { code: 'key_changed', hint: /sealmq org init/ })
+  await until(async () => (await counts(bob, 'bob.early')).delayed === 1)
+  for await (const stored of bob.peek('bob.early')) assert.equal(stored.failures, 0)
 })
 
 test('an ack waits for the pin of its sender', { skip: process.platform !== 'linux' }, async (t) => {
@@ -82,7 +79,6 @@ test('an ack waits for the pin of its sender', { skip: process.platform !== 'lin
 })
 
 test('the organisation moves neither an older pin nor an added one, in both languages', async () => {
-  await cluster.go('org title ann ann')
   await bob.send('ann', 'from the old key')
   const key = await keyOf('bob')
   renameSync(cluster.path('far'), file('far'))
@@ -95,7 +91,7 @@ test('the organisation moves neither an older pin nor an added one, in both lang
   await cluster.go('--as bob2 mailbox reclaim --yes')
 
   await assert.rejects(cluster.go('--as added send ann.titled x'), /trust accept bob/)
-  for (const host of ['ann', 'far', 'added', 'added-by-go']) {
+  for (const host of ['far', 'added', 'added-by-go']) {
     const client = await cluster.client(host)
     await assert.rejects(client.send('ann.titled', 'x'), /trust accept bob/, host)
     await client.pins.accept('bob', (await client.pins.list())[0].offered[0])

@@ -25,11 +25,7 @@ import { Cluster, scratch, source, take, until } from './cluster.js'
 const cluster = await Cluster.start()
 after(() => cluster.end())
 const textOf = (name) => readFileSync(cluster.path(name), 'utf8')
-await cluster.go('service add early --out early')
 await cluster.go('service add shop --out shop')
-const unenforced = await connect(cluster.path('early'))
-await unenforced.ensureMailbox('early')
-await unenforced.close()
 await cluster.go('service add billing --out billing')
 
 async function start(t, options) {
@@ -82,12 +78,12 @@ test('the text survives editors, and an error shows none of it', async () => {
   }
 })
 
-test('only a client without enforced names keeps state beside its file', async (t) => {
-  assert.ok(existsSync(cluster.path('early.state/pins.toml')) && !existsSync(cluster.path('early.state/keyring')))
-  const files = readdirSync(cluster.dir)
+test('a client keeps its pins beside its file, and saves nothing for a variable', async (t) => {
   const billing = await start(t, cluster.path('billing'))
   await billing.ensureMailbox('quiet')
-  process.env.SEALMQ_CREDENTIALS = textOf('shop') // It fetches the renewal that enforces names.
+  assert.ok(existsSync(cluster.path('billing.state/pins.toml')) && !existsSync(cluster.path('billing.state/keyring')))
+  const files = readdirSync(cluster.dir)
+  process.env.SEALMQ_CREDENTIALS = textOf('shop')
   const shop = await start(t).finally(() => delete process.env.SEALMQ_CREDENTIALS)
   await shop.send('quiet', 'hello')
   assert.deepEqual(await take(billing, 'quiet'), ['hello'])

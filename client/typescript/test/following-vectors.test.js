@@ -40,7 +40,7 @@ class Story {
 
   restart() {
     const routes = { ask: async () => ({ statements: this.says }) }
-    this.pins = new Pins(this.dir, false, this.t.signal, assert.fail)
+    this.pins = new Pins(this.dir, false, this.t.signal)
     this.directory = new Directory(this.t.signal, routes, this.credentials, this.scopes, this.identity, this.pins)
   }
 
@@ -62,13 +62,10 @@ class Story {
     this.says.pop()
   }
 
-  alone() {
-    this.credentials.membership = undefined
-  }
-  lenient() {
+  early() {
     this.credentials.membership = { signer: { key: keyOf('O') }, enforced: 0 }
   }
-  enforce() {
+  move() {
     this.credentials.membership = { signer: { key: keyOf('O') }, enforced: BEGAN }
   }
   choose() {
@@ -140,6 +137,7 @@ class Story {
 
   async self() {
     if ((await this.directory.findKeyEnd()) <= Date.now()) return 'stops'
+    if (await this.directory.checkOwnSignature().catch((e) => e.code === 'key_changed')) return 'unsigned'
     return this.directory.takeExpiryWarning() ? 'warns' : 'sends'
   }
 }
@@ -148,7 +146,7 @@ const stories = JSON.parse(readFileSync(new URL('../../internal/names/testdata/f
 for (const [name, steps] of Object.entries(stories)) {
   test(name, async (t) => {
     const story = new Story(t)
-    for (const step of ['enforce', 'name me m 0', 'name ann a 0', 'name bob b 0', ...steps]) {
+    for (const step of ['move', 'name me m 0', 'name ann a 0', 'name bob b 0', ...steps]) {
       const [command, want] = step.split(': ')
       const [verb, ...words] = command.split(' ')
       const options = Object.fromEntries(words.map((word) => word.split('=')))

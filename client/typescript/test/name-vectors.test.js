@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { test } from 'node:test'
-import { Directory, Lapsed, Unsigned } from '../dist/client/org/directory.js'
+import { Directory, isBeforeMove, Lapsed, Unsigned } from '../dist/client/org/directory.js'
 import { UnsavedPins } from '../dist/client/pins/carried.js'
 import { Claim } from '../dist/client/pins/names.js'
 import { judgeSender } from '../dist/client/pins/senders.js'
@@ -30,8 +30,9 @@ function describeSender({ pin, blocked = false, knownOnly = false }, claim, evid
   if (pin) all.pins.set('shop', { ...newPin('shop', keyOf(pin)), blocked, marks: MARK.recorded | MARK.added })
   try {
     const { trust, until } = judgeSender(all, [], claim, evidence)
-    return until === Infinity ? trust : `${trust} until ${(until - now) / DAY}`
+    return until === Infinity ? trust : `${trust} until ${Math.round(((until - now) / DAY) * 10) / 10}`
   } catch (e) {
+    if (isBeforeMove(e)) return 'waits'
     return e.code === 'key_changed' ? 'refused' : e
   }
 }
@@ -42,8 +43,8 @@ const vectors = JSON.parse(readFileSync(new URL('../../internal/names/testdata/d
 for (const [name, v] of Object.entries(vectors)) {
   test(name, async () => {
     const routes = { ask: async () => ({ statements: v.says.map((s) => encodeText(s, v.foreign ? 'F' : 'O')) }) }
-    const membership = { signer: { key: keyOf('O') }, enforced: v.lenient ? 0 : now - 20 * DAY }
-    const [self, pins] = [claimOf('billing', 'B'), new UnsavedPins(false, () => {})]
+    const membership = { signer: { key: keyOf('O') }, enforced: v.early ? 0 : now - 20 * DAY }
+    const [self, pins] = [claimOf('billing', 'B'), new UnsavedPins(false)]
     const directory = new Directory(new AbortController().signal, routes, { membership }, [], self, pins)
     const claim = claimOf('shop', v.keys)
     assert.equal(describeSender(v, claim, await directory.collectEvidence(claim)), v.sender)

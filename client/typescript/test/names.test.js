@@ -1,4 +1,4 @@
-// Signed names, topics and key extensions. The tests share a cluster, which enforces signed names from halfway on.
+// Signed names, topics and key extensions. The tests share a cluster.
 import assert from 'node:assert/strict'
 import { X509Certificate } from 'node:crypto'
 import { cpSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
@@ -54,20 +54,26 @@ await withoutKey(async () => {
 const [ann, bob, cat] = [await cluster.client('ann'), await service('bob'), await service('cat', 'news.cat')]
 const [stray, known] = [await service('stray', 'news.stray'), await cluster.client('known')]
 await bob.ensureMailbox('news.bob')
+await cluster.go('org init --ca foreign')
+// Their clients send, as older ones do, because another organisation has signed them.
+for (const name of ['stray', 'known']) await cluster.go(`org sign ${name} ${await keyOf(name)} --ca foreign`)
 for (const words of ['bob bob', 'bob news.bob', 'stray news.stray']) await cluster.go(`org title ${words}`)
 
-test('without enforcement, a message says whether its sender is signed', async () => {
-  const signed = {}
-  for (const sender of [ann, bob, known]) {
-    await sender.send('bob', 'x')
-    const m = await next(bob, 'bob')
-    signed[m.sender] = m.signed
-    await m.ack()
-  }
-  assert.deepEqual(signed, { ann: true, bob: true, known: false })
+test('a sender whose name was never signed fails at the send, except to its own mailbox', async () => {
+  await withoutKey(() => cluster.identity('alone'))
+  const alone = await service('alone')
+  const hint = new RegExp(`sealmq org sign alone ${await keyOf('alone')}$`)
+  await assert.rejects(alone.send('bob', 'x'), { code: 'key_changed', hint })
+  await assert.rejects(alone.publish('bob', 'x'), PublishError)
+  await alone.send('alone', 'x')
+  await cluster.go(`org sign alone ${await keyOf('alone')}`)
+  await alone.send('bob', 'x')
+  const m = await next(bob, 'bob')
+  assert.deepEqual([m.trust, m.signed], ['new', true])
+  await m.ack()
 })
 
-test('a topic reaches the owners that are signed and have a title, and those that are allowed', async () => {
+test('a topic reaches the owners that are signed and have a title, and fails for named ones without', async () => {
   await ann.ensureMailbox('news.ann')
   const first = await ann.publish('news.*', 'first')
   assert.deepEqual(mailboxes(first.recipients), ['news.ann', 'news.bob'])
@@ -78,19 +84,15 @@ test('a topic reaches the owners that are signed and have a title, and those tha
   assert.doesNotMatch(readFileSync(file('ann/pins.toml'), 'utf8'), /stray|cat/)
   assert.equal((await cluster.json('--as bob recv news.bob'))[0].sender, 'ann')
 
-  // A refused copy does not take an ordinary message to the same mailbox with it.
-  const [second] = await Promise.all([
-    ann.publish('news.*', 'second', { allowOwners: ['cat'] }),
-    ann.send('news.stray', 'direct'),
-  ])
-  assert.deepEqual(mailboxes(second.skipped), ['news.stray'])
-  assert.deepEqual([await take(cat, 'news.cat'), await take(stray, 'news.stray')], [['second'], ['direct']])
+  const e = await ann.publish('news.*', 'second', { allowOwners: ['cat'] }).catch((e) => e)
+  assert.deepEqual([mailboxes(e.results.filter((r) => r.error)), mailboxes(e.skipped)], [['news.cat'], ['news.stray']])
+  assert.deepEqual(await counts(cat, 'news.cat'), {})
 })
 
 test('the owner and the publisher are warned of a missing title, and requireAll makes it a failure', async () => {
   assert.match(ann.troubles.join(), /the subscriber news\.cat got no copy/)
   await cat.ensureMailbox('news.cat')
-  assert.match(cat.troubles.join(), /topics skip the mailbox news\.cat.*org title cat news\.cat/)
+  assert.match(cat.troubles.join(), /senders refuse the mailbox news\.cat.*org title cat news\.cat/)
   assert.deepEqual((await service('bob', 'news.bob')).troubles, [])
   const e = await ann.publish('news.*', 'all', { requireAll: true }).catch((e) => e)
   assert.ok(e instanceof PublishError)
@@ -108,21 +110,6 @@ test('a subscriber with an expired title or another signed key fails the publish
   const [publisher, later] = [await cluster.client('ann'), Date.now() + 400 * DAY]
   t.mock.method(Date, 'now', () => later)
   await assert.rejects(publisher.publish('lapse.*', 'x'), fails(/a title for the mailbox that expired/))
-})
-
-test('the cures work after a refusal under the own name', async () => {
-  const [home, worker] = [await service('home', 'home.first'), await service('worker', 'home.named')]
-  await worker.ensureMailbox('home.titled')
-  for (const mailbox of ['home.named', 'home.titled', 'home.titled'])
-    await assert.rejects(home.send(mailbox, 'x'), { code: 'key_changed', hint: /org title worker/ })
-  await home.send('home.named', 'x', { owner: 'worker' })
-  await cluster.go('org title worker home.titled')
-  const restarted = await cluster.client('home')
-  for (const mailbox of ['home.named', 'home.titled']) {
-    await restarted.send(mailbox, 'x')
-    await worker.deleteMailbox(mailbox)
-  }
-  await home.deleteMailbox('home.first')
 })
 
 test('a subscriber that has ended as planned is skipped', async (t) => {
@@ -244,36 +231,21 @@ test('with keysLast, senders use keys that are older than 30 days, and the owner
   assert.deepEqual(away.troubles, [])
 })
 
-let strict
-test('a client fetches the certificate that enforces names when it starts, and refuses unsigned owners', async () => {
-  await known.send('bob', 'before')
-  const hosts = ['ann', 'bob'].map((name) => cluster.host(name, `${name}-strict`))
-  cpSync(file('bob/pins.toml'), file('bob-strict/pins.toml'))
-  await ann.send('news.cat', 'a session from before')
-  strict = { ann: await cluster.client(hosts[0]), bob: await cluster.client(hosts[1]) }
-  assert.equal(readFileSync(file('ann-strict/client.crt'), 'utf8'), readFileSync(file('ann/client.crt'), 'utf8'))
-  await assert.rejects(strict.ann.send('news.stray', 'x'), { code: 'key_changed', detail: /is not signed/ })
-  await assert.rejects(strict.ann.send('news.cat', 'x'), { code: 'key_changed', detail: /has no signed title/ })
-  const { skipped } = await strict.ann.publish('news.*', 'x', { allowOwners: ['cat'] })
-  assert.deepEqual(mailboxes(skipped), ['news.cat', 'news.stray'])
-
-  // A running client finds the new certificate with its next check, and then ends its sessions.
-  await ann.send('lab.a.in', 'x')
-  await assert.rejects(ann.send('news.cat', 'x'), /has no signed title/)
+test('a client seals nothing to an unsigned owner, or to one without a title', async () => {
+  await assert.rejects(ann.send('news.stray', 'x'), { code: 'key_changed', detail: /is not signed/ })
+  await assert.rejects(ann.send('news.cat', 'x'), { code: 'key_changed', detail: /has no signed title/ })
 })
 
-test('an unsigned sender is refused, except for what it stored earlier while it was pinned', async () => {
-  const before = await next(strict.bob, 'bob')
-  assert.deepEqual([before.text(), before.trust, before.signed], ['before', 'pinned', false])
-  await before.ack()
+test('an unsigned sender is refused, even if it is pinned', async () => {
+  await bob.pins.add('known', await keyOf('known'))
   for (const sender of [known, stray]) {
     await sender.send('bob', 'after')
     const command = sender === known ? 'allow-earlier' : 'add'
-    const hint = new RegExp(`org sign ${sender.name} KEY.*trust ${command} ${sender.name} [0-9a-f]{64}$`)
-    await assert.rejects(strict.bob.receive('bob'), { code: 'key_changed', hint })
+    const hint = new RegExp(`org sign ${sender.name} KEY.*trust ${command} ${sender.name} [0-9a-f]{64}.* --earlier$`)
+    await assert.rejects(bob.receive('bob'), { code: 'key_changed', hint })
   }
-  await strict.ann.send('bob', 'signed')
-  assert.deepEqual(await take(strict.bob, 'bob'), ['signed'])
+  await ann.send('bob', 'signed')
+  assert.deepEqual(await take(bob, 'bob'), ['signed'])
 })
 
 test('a statement that is damaged or has expired signs nothing', async (t) => {
@@ -291,11 +263,11 @@ test('the pin follows a new key that the organisation signs, and the old key bec
   await cluster.go('id new ann --replace --dir other --ca c/ca --yes')
   renameSync(cluster.path('other/ann'), file('ann-new'))
   const moved = []
-  strict.bob.on('newKey', (name) => moved.push(name))
+  bob.on('newKey', (name) => moved.push(name))
   const seen = []
-  for (const sender of [await cluster.client('ann-new'), strict.ann]) {
+  for (const sender of [await cluster.client('ann-new'), ann]) {
     await sender.send('bob', 'x')
-    const m = await next(strict.bob, 'bob')
+    const m = await next(bob, 'bob')
     seen.push([m.trust, m.signed])
     await m.ack()
   }

@@ -91,7 +91,7 @@ function claim(seeds, name = 'bob', principal = name, dates = []) {
   })
   return new Claim(name, ids.at(-1).publicKey, principal, lineage.done())
 }
-const openPins = (dir, emit = assert.fail) => new Pins(dir, false, new AbortController().signal, emit)
+const openPins = (dir) => new Pins(dir, false, new AbortController().signal)
 const ask = (pins, rule, c) =>
   pins
     .decide((all, changes) => rule(all, changes, c))
@@ -149,14 +149,10 @@ test('owners of new mailboxes', () => {
   const judged = (mailbox, signer, more) => () => judgeOwner(all, [], { mailbox, signer, me: 'me', ...more })
   const asker = { name: 'bob', key: claim([1]).key }
   assert.throws(judged('bob.in', eve, { wanted: { name: 'eve' } }), /owner of the mailbox has changed/)
-  assert.throws(judged('bob.x.y', eve), /owner of the mailbox has changed/)
   assert.throws(judged('x', eve, { wanted: { name: 'bob' } }), /expected owner is "bob"/)
-  for (const more of [{ asker }, { wanted: asker }]) {
-    assert.throws(judged('x', eve, more), /reply-to mailbox of a request/)
-    assert.ok(judged('x', bob, more)())
-  }
-  assert.ok(judged('bobby', eve)())
-  assert.ok(judged('bob.x', eve, { wanted: { name: 'eve' } })())
+  assert.throws(judged('x', eve, { wanted: asker }), /reply-to mailbox of a request/)
+  assert.ok(judged('x', bob, { wanted: asker })())
+  assert.ok(judged('x', eve)())
 })
 
 test('appended pins survive the process, and a torn one hides none that follow', async () => {
@@ -171,8 +167,7 @@ test('appended pins survive the process, and a torn one hides none that follow',
 
 test('read-only pins hold for the process; a full disk pins nothing', async (t) => {
   let code = 'ENOSPC'
-  const events = []
-  const pins = openPins(scratch(), (event) => events.push(event))
+  const pins = openPins(scratch())
   t.mock.method(fs, 'renameSync', () => {
     throw Object.assign(new Error(code), { code })
   })
@@ -185,7 +180,6 @@ test('read-only pins hold for the process; a full disk pins nothing', async (t) 
   code = 'EROFS'
   assert.equal(await ask(pins, meet, claim([1])), 'new')
   assert.match(await ask(pins, meet, claim([2])), /has changed/)
-  assert.deepEqual(events, ['warning'])
 })
 
 const day = (n) => (20_000 + n) * DAY

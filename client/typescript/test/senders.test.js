@@ -1,4 +1,4 @@
-// A message is judged by what was true when it was sent. The cluster enforces signed names.
+// A message is judged by what was true when it was sent.
 import assert from 'node:assert/strict'
 import { renameSync } from 'node:fs'
 import { after, test } from 'node:test'
@@ -90,7 +90,7 @@ test('a node that hides a replacement gains nothing after the pin of the new key
   const all = new Pinned()
   all.pins.set('bob', { ...newPin('bob', next.key, 'bob', 10 * DAY), marks: MARK.recorded })
   const unsigned = { error: stolen.refused('has expired', ''), pinCountsUntil: 0 }
-  const evidence = { verdict: { past: { since: DAY, until: 300 * DAY } }, enforced: true, unsigned }
+  const evidence = { verdict: { past: { since: DAY, until: 300 * DAY } }, unsigned }
   assert.equal(judgeSender(all, [], stolen, evidence).until, 11 * DAY)
   all.knownOnly = true
   assert.throws(() => judgeSender(all, [], stolen, evidence), /has expired/)
@@ -102,7 +102,7 @@ function replacedSuccessor() {
   successor.former.push({ key: old.key, replaced: 2 * DAY })
   const verdict = { other: true, past: { since: DAY, until: 4 * DAY } }
   const unsigned = { error: successor.refused('is not signed', ''), pinCountsUntil: 0 }
-  return { old, successor, evidence: { verdict, enforced: true, unsigned } }
+  return { old, successor, evidence: { verdict, unsigned } }
 }
 
 test('the successor of a replaced key moves no pin', () => {

@@ -62,7 +62,7 @@ test('only a fresh and valid title spares a subscriber its lookup', async (t) =>
   assert.equal(known, false)
 })
 
-test('each of several concurrent copies is admitted on its own', async (t) => {
+test('concurrent copies reach no owner without a title, whoever is listed or named', async (t) => {
   await cat.ensureMailbox('mixed.cat')
   const { request } = Connection.prototype
   t.mock.method(Connection.prototype, 'request', async function (name, ...rest) {
@@ -70,9 +70,9 @@ test('each of several concurrent copies is admitted on its own', async (t) => {
     return name === 'mailbox_list' ? { ...reply, items: reply.items.map((i) => ({ ...i, owner: 'ann' })) } : reply
   })
   const publish = (i) => ann.publish('mixed.*', `${i}`, { allowOwners: i % 3 === 2 ? [] : ['cat'] })
-  await Promise.allSettled(range(6).map(publish))
-  assert.deepEqual(await counts(cat, 'mixed.cat'), { ready: 4 })
-  assert.deepEqual(await take(cat, 'mixed.cat', 4), ['0', '1', '3', '4'])
+  const results = await Promise.allSettled(range(6).map(publish))
+  assert.deepEqual(new Set(results.map((r) => r.reason?.code)), new Set(['key_changed']))
+  assert.deepEqual(await counts(cat, 'mixed.cat'), {})
 })
 
 test('a publish takes no listing that began before it', async (t) => {

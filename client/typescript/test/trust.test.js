@@ -58,16 +58,13 @@ test('only known names, and a refused key that Go accepts', async () => {
   await strict.send('cat', 'x')
 })
 
-test("a name under another's certificate, and a mailbox under another's name", async () => {
+test("a name under another's certificate, and a reply to another's mailbox", async () => {
   const [dan, eve] = [await service('dan'), await cluster.client('eve')]
   cpSync(file('ann/identity.key'), file(`${cluster.host('eve', 'mixed')}/identity.key`))
   await (await cluster.client('mixed')).send('dan', 'x')
   await assert.rejects(dan.receive('dan'), /key_changed.*certificate of "eve"/)
 
   await eve.ensureMailbox('dan.answers')
-  await cluster.go('--as ann send dan x')
-  await assert.rejects(ann.send('dan.answers', 'x'), /owner of the mailbox has changed/)
-  await take(dan, 'dan')
   await ann.send('dan', 'question', { replyTo: 'dan.answers' })
   await assert.rejects((await next(dan, 'dan')).reply('secret'), /reply-to mailbox of a request/)
   assert.deepEqual(await counts(eve, 'dan.answers'), {})

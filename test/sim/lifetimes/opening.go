@@ -26,11 +26,8 @@ func (c *Checker) IsOverdue(k *Key) bool {
 }
 
 // sendsUnwarned reports whether receivers may refuse a key without its senders being told. A sender learns of its
-// replacement only from the organisation, and only if it enforces names. Every other send that succeeds must open.
+// replacement only from the organisation. Every other send that succeeds must open.
 func (c *Checker) sendsUnwarned(k *Key) bool {
-	if c.Unenforced {
-		return c.IsOverdue(k) || k.Revoked
-	}
 	return c.IsOverdue(k) && (!k.Revoked || !c.After(k.RevokedAt.Add(overlap)))
 }
 

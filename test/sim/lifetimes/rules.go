@@ -79,7 +79,6 @@ type Checker struct {
 	Now         func() time.Time // the true time
 	OnViolation func(Violation)
 	OnCase      func(Case)
-	Unenforced  bool // clients do not require signed names
 }
 
 // Reportf reports a violation.

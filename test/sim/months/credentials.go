@@ -89,7 +89,7 @@ func (r *run) useEarlierFile(s *service) {
 	}
 	b, h := pick(r, r.mailboxes...), host{file: s.earlier}
 	r.sendAndOpen(s, b, h)
-	if b.owner == s && r.hasReceivers() && slices.Contains(r.attended(), b) {
+	if b.owner == s && slices.Contains(r.attended(), b) {
 		r.receiveFrom(b, h, r.settleAtRandom)
 	}
 }

@@ -153,9 +153,6 @@ func (r *run) replaceIdentity(s *service) {
 	r.noteNewKey(s)
 	s.noteRevocation()
 	r.forgetReceiptsOf(s)
-	if r.world.Unenforced {
-		r.acceptReplacements()
-	}
 	r.runAs(s, host{}, func(c *client.Client) {
 		_, err := c.ReclaimMailboxes(r.ctx)
 		if !r.must("reclaim the mailboxes of "+s.Name, err) || s.receipts == nil {

@@ -41,7 +41,6 @@ const (
 
 // Configure prepares a world for [Run]. Its nodes look for expired messages every second, which keeps the visits short.
 func Configure(c *world.Config) {
-	c.Unenforced = !c.Credentials && c.Seed%3 != 1
 	c.Tune = func(o *broker.Options) { o.Testing.TickEvery = time.Second }
 }
 
@@ -102,8 +101,7 @@ var paces = [][]time.Duration{
 func newRun(w *world.World) *run {
 	r := &run{world: w, ctx: w.Context(), rng: w.Rand("months")}
 	r.Checker = lifetimes.Checker{
-		Unenforced: w.Unenforced,
-		Now:        time.Now, OnViolation: r.noteViolation, OnCase: func(c lifetimes.Case) { w.Count(caseEvents[c]) },
+		Now: time.Now, OnViolation: r.noteViolation, OnCase: func(c lifetimes.Case) { w.Count(caseEvents[c]) },
 	}
 	r.addOwner("ann")
 	r.addOwner("bob")

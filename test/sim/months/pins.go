@@ -2,11 +2,9 @@ package months
 
 import (
 	"errors"
-	"path/filepath"
 	"time"
 
 	"github.com/sealmq/sealmq/client"
-	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/test/sim/lifetimes"
 )
 
@@ -40,29 +38,4 @@ func (r *run) allowEarlier(pins *client.Pins, keys []*lifetimes.Key) {
 		_, err := pins.AllowEarlier(k.Name, k.Public, time.Time{})
 		r.must("allow the earlier messages of "+k.Name, err)
 	}
-}
-
-// acceptReplacements is what the partners of replaced identities do if they do not enforce names. A partner without a
-// pin needs one too, because its first contact could be a message of the lost key.
-func (r *run) acceptReplacements() {
-	for _, partner := range r.senders {
-		pins, err := client.OpenPins(filepath.Join(partner.Dir, "pins.toml"))
-		if !r.must("open the pins of "+partner.Name, err) {
-			return
-		}
-		for _, s := range r.senders {
-			if s != partner && s.hasLostKeySince(s.keys()[0]) {
-				r.acceptKey(pins, s)
-			}
-		}
-		r.must("write the pins of "+partner.Name, pins.Sync())
-	}
-}
-
-func (r *run) acceptKey(pins *client.Pins, s *service) {
-	if _, refused := pins.Add(s.Name, s.key.Public, s.Name); refused != nil {
-		_, err := pins.AcceptKey(s.Name, envelope.Fingerprint(s.key.Public))
-		r.must("accept the key of "+s.Name, err)
-	}
-	r.allowEarlier(pins, s.former)
 }

@@ -21,8 +21,6 @@ type program struct {
 	first, file *file   // the credentials with which it has started, and those that it has now
 	dir         string  // has its file; empty if it has the text from its environment
 	worker      *worker // only an owner has one
-	// knows has the key with which the program has first seen each owner.
-	knows map[*service]*lifetimes.Key
 }
 
 func (p *program) reloads() bool { return p.dir != "" }
@@ -37,7 +35,7 @@ func (r *run) programOf(s *service) host {
 
 func (r *run) startProgram(s *service) bool {
 	f := r.packFile(s)
-	p := &program{first: f, file: f, knows: map[*service]*lifetimes.Key{}}
+	p := &program{first: f, file: f}
 	o := s.OnHost(client.FromCredentials(f.text))
 	if r.chance(50) {
 		p.dir = r.newHostDir()
@@ -48,7 +46,7 @@ func (r *run) startProgram(s *service) bool {
 	if p.Client, err = r.world.ConnectLasting(r.ctx, o); err == nil {
 		s.program = p
 	}
-	if err == nil && s.jobs != nil && r.hasReceivers() {
+	if err == nil && s.jobs != nil {
 		p.worker = r.startWorker(p.Client, s.jobs)
 	}
 	return r.must("start the program of "+s.Name, err)
@@ -129,8 +127,6 @@ func (r *run) excusesOutdated(s *service, b *mailbox, h host, asks bool, err err
 		return true // A former key loses its own mailboxes at once.
 	case !changed || h.file == nil:
 		return false
-	case r.world.Unenforced: // Only a person can move a pin to the replacement of a lost key.
-		return h.program != nil && b.owner.hasLostKeySince(h.program.knows[b.owner])
 	case r.IsOverdue(key):
 		r.world.Count(formerRefused)
 		return true

@@ -39,15 +39,10 @@ func (r *run) startWorker(c *client.Client, b *mailbox) *worker {
 	return w
 }
 
-// hasReceivers reports whether running programs receive. Without enforced names, they would refuse each replaced
-// sender, because no person can change the pins in their memory.
-func (r *run) hasReceivers() bool { return !r.world.Unenforced }
-
 // receiveInProgram receives with the running program of an owner, whichever file it has.
 func (r *run) receiveInProgram() {
-	if b := pick(r, r.attended()...); r.hasReceivers() {
-		r.receiveFrom(b, r.programOf(b.owner), r.settleAtRandom)
-	}
+	b := pick(r, r.attended()...)
+	r.receiveFrom(b, r.programOf(b.owner), r.settleAtRandom)
 }
 
 // workAcross passes a job from a service to a worker before a change of that service. An owner passes it to its own
@@ -66,7 +61,7 @@ func (r *run) passAnyJob() { r.passJob(r.anySender(), pick(r, r.owners...)) }
 // passJob requires that the worker of an owner handles a new job. A worker that lacks the owner's key gets the present
 // file only after the job was sent.
 func (r *run) passJob(from, to *service) {
-	if !r.hasReceivers() || r.programOf(to).program == nil {
+	if r.programOf(to).program == nil {
 		return
 	}
 	body := r.newName("job")

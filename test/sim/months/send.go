@@ -24,9 +24,6 @@ func (r *run) send() { r.sendFrom(r.anySender(), pick(r, r.mailboxes...), r.anyH
 // sendFrom sends a few messages, which have one ordering key or none.
 func (r *run) sendFrom(s *service, b *mailbox, h host) (err error) {
 	key := pick(r, "", "", "a", "a", "b")
-	if h.program != nil && h.program.knows[b.owner] == nil {
-		h.program.knows[b.owner] = b.owner.key
-	}
 	r.runAs(s, h, func(c *client.Client) {
 		for n := 1 + r.rng.IntN(3); n > 0 && err == nil; n-- {
 			err = r.sendMessage(c, s, b, h, r.drawMessage(h.keyOf(s), b, key))
@@ -76,7 +73,7 @@ func (r *run) sendMessage(c *client.Client, s *service, b *mailbox, h host, m *l
 	if asks {
 		options = append(options, client.ReceiptTo(s.receipts.Name))
 	}
-	room, untitled := r.roomFor(b), b.owner.untitled && !r.world.Unenforced
+	room, untitled := r.roomFor(b), b.owner.untitled
 	sent, err := c.Send(r.ctx, b.Name, []byte(m.Body), options...)
 	r.world.Logf("%s sends %d to %s on %v, key=%q ttl=%v delay=%v receipt=%v former=%v: %v", s.Name, sent.Seq,
 		b.Name, h, m.OrderKey, m.TTL, m.Delay, asks, m.From != s.key, err)

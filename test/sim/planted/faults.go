@@ -132,7 +132,9 @@ var faults = []fault{
 		// A requeued dead letter is deleted when dead-keep ends, whatever its own TTL is.
 		name: "requeue-loses-ttl", fixedIn: "0e8598b4",
 		symptom: "whole TTL|is not lost|counts of a mailbox",
-		edits:   replace("broker/server/handle_messages.go", "if restoresTTL {", "if false {"),
+		edits: replace("broker/server/handle_messages.go",
+			"machine.Requeue{Principal: r.principal, Mailbox: id, Ranges: ranges, SealedMinutes: sealed}",
+			"machine.Move{Principal: r.principal, Mailbox: id, To: machine.MoveReady, Ranges: ranges}"),
 	},
 	{
 		// A message that its receiver handed back vanishes when it expires, instead of becoming a dead letter.

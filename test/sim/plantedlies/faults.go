@@ -12,8 +12,8 @@ type fault struct {
 var faults = []fault{
 	{"resumed-by-number", `secrecy: a message for ann\S+ is sealed to bob`, []overlay.Edit{{
 		File: "client/client_resume.go",
-		Old:  `if digest != "" && m.Digest() != digest {`,
-		New:  `if digest != "" && false {`,
+		Old:  `if m.Digest() != digest {`,
+		New:  `if false {`,
 	}}},
 	{"session-of-another-mailbox", `authenticity: a message for \S+ has opened in`, []overlay.Edit{{
 		File: "client/reader.go",
@@ -37,8 +37,8 @@ var faults = []fault{
 	}}},
 	{"second-lookup-unchecked", `secrecy: a false owner of ann\S+moved`, []overlay.Edit{{
 		File: "client/topic.go",
-		Old:  `claim, err := s.c.directory.CheckOwner(ctx, owner, mailbox, !named)`,
-		New:  `claim, err := s.c.directory.CheckOwner(ctx, owner, mailbox, !named); err = nil`,
+		Old:  `_, err := s.c.directory.CheckOwner(ctx, owner, mailbox)`,
+		New:  `_, err := s.c.directory.CheckOwner(ctx, owner, mailbox); err = nil`,
 	}, {
 		File: "client/mailbox.go",
 		Old:  `if err := b.pinOwner(ctx, next); err != nil {`,

@@ -88,7 +88,6 @@ func (r *run) playRound(round int, all []*place) {
 func (r *run) keepPublishing(ctx context.Context, rng *rand.Rand, topic string) {
 	for pause(ctx, rng, 0, 500*time.Millisecond) {
 		p := r.newPublication(topic)
-		p.allowsStranger = r.world.Unenforced && rng.IntN(4) == 0 // Later calls then find a session with the stranger.
 		var options []client.SendOption
 		if rng.IntN(6) == 0 {
 			options = append(options, client.Key(p.body))

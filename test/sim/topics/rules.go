@@ -23,14 +23,13 @@ const (
 )
 
 var (
-	copyRequired  = declare("copy found that a subscriber had to get")
-	copyPassedOn  = declare("copy found with the next owner of a name")
-	copyEarly     = declare("copy stored before any listing could arrive")
-	copyOrphaned  = declare("copy stored by a publish that ended without recipients")
-	copyShared    = declare("copy stored with a shared body")
-	strangerLeft  = declare("stranger skipped")
-	strangerNamed = declare("copy stored for a stranger that the publisher had named")
-	nothingSent   = declare("publish refused with the promise that nothing was sent")
+	copyRequired = declare("copy found that a subscriber had to get")
+	copyPassedOn = declare("copy found with the next owner of a name")
+	copyEarly    = declare("copy stored before any listing could arrive")
+	copyOrphaned = declare("copy stored by a publish that ended without recipients")
+	copyShared   = declare("copy stored with a shared body")
+	strangerLeft = declare("stranger skipped")
+	nothingSent  = declare("publish refused with the promise that nothing was sent")
 )
 
 // history is all that has happened in a schedule.
@@ -56,12 +55,11 @@ func (b *mailbox) String() string { return b.name + " of " + b.owner }
 
 // A publication is one call of Publish.
 type publication struct {
-	topic, body    string
-	allowsStranger bool
-	isRefused      bool // no mailbox had room for it before its owner had lost the title
-	began, ended   time.Time
-	result         client.Published
-	err            error
+	topic, body  string
+	isRefused    bool // no mailbox had room for it before its owner had lost the title
+	began, ended time.Time
+	result       client.Published
+	err          error
 }
 
 func (p *publication) String() string {
@@ -171,9 +169,8 @@ func (v *verdict) judgeSubscriber(p *publication, b *mailbox) {
 // judgeCopy judges a message that a mailbox has stored.
 func (v *verdict) judgeCopy(p *publication, b *mailbox) {
 	v.require(ruleOnce, b.copies[p.body] == 1, p, b)
-	v.require(ruleOwner, !p.isRefused && (b.owner != stranger || p.allowsStranger), p, b)
+	v.require(ruleOwner, !p.isRefused && b.owner != stranger, p, b)
 	v.require(ruleNothing, !p.promisesNothingSent(), p, b)
-	v.countIf(b.owner == stranger, strangerNamed)
 	if len(p.result.Recipients) == 0 {
 		v.require(ruleReported, isUnknown(p.err), p, b)
 		v.count(copyOrphaned)

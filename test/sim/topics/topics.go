@@ -42,11 +42,8 @@ type run struct {
 	history history
 }
 
-// Configure lets every other seed run without enforced names. Only the topic's check then keeps a stranger out.
-func Configure(c *world.Config) {
-	c.Unenforced = c.Seed%2 == 1
-	c.Credentials = !c.Unenforced
-}
+// Configure lets every other seed run with credentials files, whose programs start without pins.
+func Configure(c *world.Config) { c.Credentials = c.Seed%2 == 0 }
 
 // Run plays the schedule of the world's seed, and fails the world with the first violation of each rule.
 func Run(w *world.World) {
@@ -145,9 +142,6 @@ func (r *run) newPublication(topic string) *publication {
 func (r *run) publish(p *publication, options ...client.SendOption) {
 	ctx, cancel := context.WithTimeout(r.ctx, callWithin)
 	defer cancel()
-	if p.allowsStranger {
-		options = append(options, client.AllowOwners(stranger))
-	}
 	p.began = time.Now()
 	p.result, p.err = r.clients[publisher].Publish(ctx, p.topic, []byte(p.body), options...)
 	p.ended = time.Now()

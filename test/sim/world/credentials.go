@@ -73,7 +73,9 @@ func (id *Identity) DeployTo(dir string, text []byte) (o client.Options, err err
 	if present, _ := files.ReadFile(path); !bytes.Equal(present, text) {
 		err = errors.Join(durable.MakeDir(dir), durable.Replace(path, text))
 	}
-	return id.OnHost(client.FromContext(path)), err
+	o = id.OnHost(client.FromContext(path))
+	o.Pins = client.NewPins()
+	return o, err
 }
 
 // credentialsIn returns the path of the identity's credentials file in a directory.

@@ -42,10 +42,8 @@ type Config struct {
 	Zones []string
 	// Changing is true if nodes will be added and removed.
 	Changing bool
-	// Unenforced is true if clients accept names that the organisation has not signed.
-	Unenforced bool
-	// Credentials is true if the programs of services have a credentials file without a state directory, as the manual
-	// recommends. Otherwise they use their identity directories.
+	// Credentials is true if the programs of services have a credentials file and can save no pins, as in a read-only
+	// container. Otherwise they use their identity directories.
 	Credentials bool
 	// Tune, if set, changes the options of a node at each of its starts.
 	Tune func(*broker.Options)

@@ -144,6 +144,7 @@ export class Client extends EventEmitter<Events> {
         hint: 'Check that the cluster is running: sealmq status',
       })
     })
+    await core.nodes.requireOrganisation()
     await core.succession?.lookForSwitch()
     await within(core.routes.begin(), o.timeout ?? Infinity, o.signal)
   }
@@ -175,6 +176,8 @@ export class Client extends EventEmitter<Events> {
    */
   health(): Health {
     const [health, outdated] = [this.#health.read(), this.#core.succession?.outdated]
+    const missing = this.#core.nodes.how.credentials.missingOrganisation
+    if (health.ok && missing) return { ...health, ok: false, error: missing }
     return health.ok && outdated ? { ...health, ok: false, error: outdated.error, since: outdated.since } : health
   }
 
@@ -241,8 +244,8 @@ export class Client extends EventEmitter<Events> {
 
   /**
    * Sends a message to every mailbox that matches a wildcard pattern, the topic, and to which the client may send. A
-   * copy goes only to an owner that has a signed name and an unexpired title for its mailbox, to one that is named in
-   * `allowOwners`, and to the client itself. The other mailboxes are skipped, which is no error.
+   * copy goes only to an owner that has a signed name and an unexpired title for its mailbox, and to the client
+   * itself. The other mailboxes are skipped, which is no error.
    *
    * It fails with `not_found` if no mailbox matches, with `key_changed` if it has to skip all of them, and with
    * `too_large` if more than 1,000 match. It has then sent nothing. Otherwise it works like `fanout`, and throws a

@@ -9,12 +9,12 @@ import { asError, isCode, OUTDATED_CREDENTIALS, SealMQError, usual } from './err
 import { PATIENCE } from './files/lock.js'
 import { Clocks } from './keys/clocks.js'
 import { learnExtension } from './keys/extension.js'
-import type { Admit, Expected } from './pins/admission.js'
+import type { Expected } from './pins/admission.js'
 import { pinOf } from './pins/combine.js'
 import { ownerEntry, recordEntry } from './pins/format.js'
 import { Claim } from './pins/names.js'
 import { admits, awaitsOwner, compare, type Newest, newestOf, sameOwner } from './pins/newest.js'
-import { intrudesAtHome, mayAwaitReplies, pinOwner } from './pins/owners.js'
+import { pinOwner } from './pins/owners.js'
 import { Shared, Turn } from './wait.js'
 
 /** What was known about a mailbox at one time. */
@@ -52,8 +52,6 @@ export interface Known {
   strict: boolean
   /** The nodes let this identity take the mailbox over without a lineage. */
   mayReplace: boolean
-  /** See `OwnerClaim`. */
-  replyOnly?: boolean
   /** Set while this identity takes back a mailbox that a restore has given to its former key. */
   reclaims?: boolean
   /** Set while this client carries out its own command keys=cluster. */
@@ -107,17 +105,15 @@ export class Mailbox {
     this.slot = slotOf(name)
   }
 
-  /**
-   * Asks the cluster, once. A record of a namesake passes unpinned: whoever seals or opens must ask `isNamesake`. With
-   * `admit`, the owner must pass that check in place of the usual one.
-   */
-  resolve(wanted?: Expected, admit?: Admit): Promise<Known> {
+  /** Asks the cluster, once. A record of a namesake passes unpinned: whoever seals or opens must ask `isNamesake`. */
+  resolve(wanted?: Expected): Promise<Known> {
     return this.#turn.take(async () => {
       const before = this.#newest ?? (await this.#recall())
       const known = await this.core.routes.at(this, async (c) =>
         this.#read(await c.request('resolve', { name: this.name }), c.hello.incarnation),
       )
-      await this.#accept(known, before, wanted, admit)
+      await this.core.nodes.requireOrganisation()
+      await this.#accept(known, before, wanted)
       this.#latest = { known, at: performance.now(), self: this.core.self }
       return known
     })
@@ -255,7 +251,7 @@ export class Mailbox {
   }
 
   /** Compares a key record with the pins, and with the newest one that was known before it was asked for. */
-  async #accept(known: Known, before: Newest | undefined, wanted?: Expected, admit?: Admit): Promise<void> {
+  async #accept(known: Known, before: Newest | undefined, wanted?: Expected): Promise<void> {
     const { record, signer, incarnation } = known
     const order = before ? compare(before, hex(known.ref.id), record, incarnation) : 'follows'
     if (order === 'behind') known.lost = before
@@ -268,7 +264,7 @@ export class Mailbox {
         if (!mine) throw awaitsOwner(known.lost)
       } else if (!this.isNamesake(signer)) {
         const newest = order === 'follows' ? newestOf(record, this.core.nodes.context.cluster) : undefined
-        known.replyOnly = await this.#pin(record, signer, newest, wanted, admit)
+        await this.#pin(record, signer, newest, wanted)
         if (newest) this.#newest = { ...newest, incarnation }
       } else if (mine && shown && before.mailbox === hex(known.ref.id)) {
         const hint =
@@ -297,20 +293,16 @@ export class Mailbox {
     return error
   }
 
-  /** Checks what the owner's organisation has signed, and pins what is new. Returns `replyOnly`. */
-  async #pin(record: KeyRecord, signer: Claim, newest?: Newest, wanted?: Expected, admit?: Admit): Promise<boolean> {
+  /** Checks what the owner's organisation has signed, and pins what is new. */
+  async #pin(record: KeyRecord, signer: Claim, newest?: Newest, wanted?: Expected): Promise<void> {
     const { pins, self, askers, emit, directory } = this.core
-    const admission = await (admit ? admit(signer) : directory.checkOwner(signer, this.name))
+    const admission = await directory.checkOwner(signer, this.name)
     const claim = { ...admission, signer, mailbox: this.name, me: self.name, wanted, asker: askers.get(this.name) }
-    const mayIntrude = signer.name !== self.name && this.name.startsWith(self.name)
-    const intrudes = mayIntrude && (await pins.decide((all) => intrudesAtHome(all, claim)))
-    if (intrudes && claim.by) claim.titled = await directory.hasTitle(signer, this.name)
-    const replyOnly = intrudes && !claim.titled && (mayAwaitReplies(claim) || this.#latest?.known.replyOnly === true)
     let needed = true
     try {
       const { standing, former } = await pins.decide((all, changes) => {
         needed = true
-        const { isNew, standing, former } = pinOwner(all, changes, { ...claim, replyOnly })
+        const { isNew, standing, former } = pinOwner(all, changes, claim)
         needed = standing !== undefined && changes.length > 0
         const owner = all.owners.get(this.name)
         if (newest && (isNew || owner)) {
@@ -328,6 +320,5 @@ export class Mailbox {
       if (needed || !isCode(e, 'config')) throw e
       emit('warning', asError(e)) // a full disk does not part services that know each other
     }
-    return replyOnly
   }
 }

@@ -60,7 +60,7 @@ export interface ConnectOptions extends CallOptions {
   storage?: Storage
   /** The identity's passphrase, if it has one. By default it is read from the file in `$SEALMQ_PASSPHRASE_FILE`. */
   passphrase?: string | Uint8Array
-  /** Refuses senders and mailbox owners that are not pinned. This turns off trust on first use. */
+  /** Also refuses the signed senders and mailbox owners that are not pinned. */
   knownOnly?: boolean
   /**
    * Makes other organisations the authorities for their own names. Defaults to those of `sealmq trust org add`, which
@@ -233,9 +233,7 @@ async function holderOf(o: ConnectOptions, path: string, source: CredentialsSour
   const [credentials, identity] = [source.openCertificate(), await source.openIdentity()]
   if (o.as !== undefined && o.as !== identity.name)
     throw new SealMQError('config', `these are the credentials of "${identity.name}", not of "${o.as}"`)
-  // Without enforced names, pins are the only protection against a node.
-  const needsState = o.storage === undefined && !credentials.membership?.enforced
-  return { dir: openStateDir(path, needsState), credentials, identity, source }
+  return { dir: openStateDir(path, o.storage === undefined), credentials, identity, source }
 }
 
 async function identityOf(o: ConnectOptions, context: Context, ca: Pem): Promise<Holder> {
@@ -268,7 +266,7 @@ async function identityOf(o: ConnectOptions, context: Context, ca: Pem): Promise
 
 async function storesOf(
   o: ConnectOptions,
-  { dir, identity, credentials, source }: Holder,
+  { dir, identity, source }: Holder,
   { life, emit }: Pick<Core, 'life' | 'emit'>,
 ): Promise<Pick<Core, 'pins' | 'keyStore'>> {
   const knownOnly = Boolean(o.knownOnly)
@@ -280,21 +278,13 @@ async function storesOf(
       throw ranOut(undefined, o.signal)
     return { pins, keyStore: new StoredKeys(o.storage, identity, life) }
   }
-  const enforced = () => Boolean(credentials.membership?.enforced)
   if (dir) {
-    const pins = new Pins(dir, knownOnly, life, emit, enforced)
+    const pins = new Pins(dir, knownOnly, life)
     if (source && !stamp(join(dir, 'keyring'))) return { pins }
     const keyStore = new KeyStore(join(dir, 'keyring'), identity, life)
     await keyStore.check()
     return { pins, keyStore }
   }
-  let warned = knownOnly // such a program pins its partners itself at every start
-  const warn = () => {
-    if (warned || enforced()) return
-    const hint = 'To keep them, set the option storage. Or set knownOnly, and call pins.add at the start'
-    emit('warning', new SealMQError('config', 'new pins are lost when the process exits', { hint }))
-    warned = true
-  }
-  if (source) return { pins: new UnsavedPins(knownOnly, warn) }
-  return { pins: new StoredPins(memoryStorage(warn), knownOnly, life, emit) }
+  if (source) return { pins: new UnsavedPins(knownOnly) }
+  return { pins: new StoredPins(memoryStorage(), knownOnly, life, emit) }
 }

@@ -108,15 +108,14 @@ export async function withStorage<T>(
   }
 }
 
-/** Returns a storage that lasts as long as the process. `onSave` hears of each change. */
-export function memoryStorage(onSave: () => void): Storage {
+/** Returns a storage that lasts as long as the process. */
+export function memoryStorage(): Storage {
   const all = new Map<string, { value: Buffer; version: string }>()
   let versions = 0
   return {
     load: async (name) => all.get(name),
     async save(name, value, version) {
       if ((all.get(name)?.version ?? '') !== version) return false
-      onSave()
       if (!value.length) return all.delete(name) && ''
       all.set(name, { value, version: `${++versions}` })
       return `${versions}`

@@ -20,20 +20,15 @@ import (
 	"github.com/sealmq/sealmq/manage/provision"
 )
 
-const trustHelp = `The key of a service is pinned when you first send to the service or acknowledge one of
-its messages (trust on first use). If the same name later presents another key, its
-messages are not delivered to you and nothing is sent to it, unless the pinned key has
-signed the new one ("sealmq id rekey"). To accept a changed key, get its fingerprint
-from the service through a channel other than this cluster, and run
-"sealmq trust accept".
+const trustHelp = `You send to and receive from only the keys that the organisation has signed: see
+"sealmq org". Such a key is also pinned when you first send to its service or acknowledge
+one of its messages, so that no node can bring back an earlier one. Another key is then
+refused, unless the pinned key or the organisation has signed it since.
 
-Pins are stored in your identity's directory. They protect you from malicious nodes for
-as long as that directory is kept. A first contact has to trust the nodes, and in a
-container that starts without pins, every contact is a first contact. To avoid this, have
-the organisation sign all names: see "sealmq org". Or add the keys of your partners in
-advance, set mode=known, and mount the pins.* files, which may be read-only.`
+These commands add your own decisions, which are stricter than a signature. Pins are
+stored in your identity's directory, or in FILE.state beside a credentials file.`
 
-const trustAddHelp = `Pins the key of a service before the first contact. KEY is 64 hexadecimal digits. To
+const trustAddHelp = `Pins the key of a service, which must also be signed. KEY is 64 hexadecimal digits. To
 print it, run "sealmq id show --key" on a host of that service.
 
 No organisation can move such a pin. A replaced identity needs "sealmq trust accept".`
@@ -56,7 +51,7 @@ acceptance ends the consent.`
 
 const trustSetHelp = `Sets whether an identity trusts services whose keys it has not pinned yet:
 
-  mode=pins    pin the key of each service on first contact (default)
+  mode=pins    accept every signed service, and pin its key (default)
   mode=known   refuse senders and mailbox owners whose keys are not pinned yet
 
 The mode applies to all programs that use the identity's directory.`
@@ -75,7 +70,7 @@ type trustCommand struct {
 // NewTrustCommand returns the command "sealmq trust".
 func NewTrustCommand(a *cli.App) *cobra.Command {
 	t := &trustCommand{App: a}
-	add := t.verb("add NAME KEY", "Trust a key before the first contact", trustAddHelp, cobra.ExactArgs(2), t.add)
+	add := t.verb("add NAME KEY", "Accept only this key for a name", trustAddHelp, cobra.ExactArgs(2), t.add)
 	add.Flags().StringVar(&t.principal, "principal", "", "`NAME` in the service's certificate, if different; * for any")
 	allow := t.verb("allow-earlier NAME KEY", "Open the stored messages of a key that you have distrusted",
 		trustAllowHelp, cobra.ExactArgs(2), t.allowEarlier)

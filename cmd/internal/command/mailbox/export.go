@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -217,8 +218,8 @@ const unpackHelp = `Decrypts and lists the messages in an export, including expi
 identity that owns the mailboxes. --out writes each body to a file, and -o json prints one
 line per message, including its body. FILE can be - for standard input.
 
-No cluster is needed. But if you enforce signed names, senders that are not pinned can be
-verified only with --online.
+If the cluster answers, it supplies the signed names of the senders. Otherwise only the
+messages of pinned senders open, unless you add --unverified.
 
 For a file from "sealmq backup export", pass the fingerprint that it printed to --signer.`
 
@@ -231,9 +232,9 @@ func NewUnpackCommand(a *cli.App) *cobra.Command {
 		Args: cobra.MinimumNArgs(1), Example: "  sealmq --context billing.creds unpack billing.zst --out messages",
 	}
 	c.Flags().StringVar(&dir, "out", "", "write each decrypted body to `DIR`/MAILBOX/SEQ-ID")
-	c.Flags().BoolVar(&online, "online", false, "look up the signed names of the senders in the cluster")
+	c.Flags().BoolVar(&online, "online", false, "fail if the signed names cannot be looked up in the cluster")
 	c.Flags().BoolVar(&unverified, "unverified", false,
-		"open the messages of senders that are not pinned, although signed names are enforced")
+		"ask no cluster, and also open the messages of senders that are not pinned")
 	c.Flags().StringVar(&signer, "signer", "", signerUsage)
 	a.FormerKeyFlag(c)
 	c.RunE = func(cmd *cobra.Command, args []string) error {
@@ -248,7 +249,7 @@ func NewUnpackCommand(a *cli.App) *cobra.Command {
 			return err
 		}
 		as, o := client.FromContext(path).As(a.As), client.TransferOptions{Mailboxes: args[1:], Signer: signer}
-		as.Passphrase, as.FormerKeyFiles, o.Unverified = cli.AskPassphrase(), a.FormerKeys, unverified
+		as.Passphrase, as.FormerKeyFiles, o.Unverified = cli.AskPassphraseOnce(), a.FormerKeys, unverified
 		var all, closed int64
 		var first error
 		show := func(m *client.Unpacked) error {
@@ -258,12 +259,22 @@ func NewUnpackCommand(a *cli.App) *cobra.Command {
 			return unpacked(a, m, dir)
 		}
 		if err := withExport(a, args[0], func(file io.ReadSeeker) error {
-			if !online {
+			switch {
+			case online:
+				return a.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+					return c.Unpack(ctx, file, o, show)
+				})
+			case unverified:
 				return client.Unpack(cmd.Context(), as, file, o, show)
 			}
-			return a.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				return c.Unpack(ctx, file, o, show)
-			})
+			c, err := connectForNames(cmd.Context(), a, as)
+			if err != nil {
+				a.Out.Say("cannot look up signed names, so only the messages of pinned senders open: %s",
+					fail.Explain(err).Message)
+				return client.Unpack(cmd.Context(), as, file, o, show)
+			}
+			defer c.Close()
+			return c.Unpack(cmd.Context(), file, o, show)
 		}); err != nil {
 			return err
 		}
@@ -276,6 +287,25 @@ func NewUnpackCommand(a *cli.App) *cobra.Command {
 		return nil
 	}
 	return c
+}
+
+// namesWithin is how long "sealmq unpack" waits for a cluster that may not exist any more.
+const namesWithin = 5 * time.Second
+
+// connectForNames returns a client whose cluster has answered a lookup of signed names.
+func connectForNames(ctx context.Context, a *cli.App, as client.Options) (*client.Client, error) {
+	as.Address, as.Lazy, as.Quiet, as.GiveUpRefused = a.ClusterAddress, true, true, 1
+	c, err := client.Connect(ctx, as) // The wait begins after a person has typed the passphrase.
+	if err != nil {
+		return nil, err
+	}
+	ctx, stop := context.WithTimeout(ctx, namesWithin)
+	defer stop()
+	if _, err := c.CheckName(ctx); err != nil && !errors.Is(err, client.CodeKeyChanged) {
+		c.Close()
+		return nil, err
+	}
+	return c, nil
 }
 
 func unpacked(a *cli.App, m *client.Unpacked, dir string) error {

@@ -20,15 +20,13 @@ after that. Each mailbox has its own result, as in a fan-out. A topic can have u
 subscribers, and a message up to 1 MiB.
 
 A node cannot add a reader. A copy goes only to an owner that the organisation has signed,
-with a title for its mailbox: see "sealmq org". --owner names further owners. Other
-mailboxes are skipped, and the command says so. If no mailbox matches, or all are skipped,
-the command fails and nothing is sent.
+with a title for its mailbox: see "sealmq org". Other mailboxes are skipped, and the
+command says so. If no mailbox matches, or all are skipped, the command fails and nothing
+is sent.
 
 A subscriber whose title or signed name has expired, or is for another key, is not skipped
-but fails. With --require-all, so does every mailbox that would be skipped.
-
-If your certificate names an organisation, an owner that you name must be signed or pinned,
-or its copy fails. Otherwise a first contact trusts the nodes, with a warning.
+but fails. So does one that you name with --owner, and with --require-all, every mailbox
+that would be skipped.
 
 A subscriber that is full or paused is retried until --timeout. The others get their
 copies in the meantime. With --fail-fast, the command reports such a subscriber at once.
@@ -68,7 +66,7 @@ func NewPublishCommand(a *cli.App) *cobra.Command {
 	c.Flags().BoolVar(&failFast, "fail-fast", false, "report a full or paused subscriber at once, without retrying")
 	c.Flags().BoolVar(&requireAll, "require-all", false, "count a skipped mailbox as a failure")
 	c.Flags().StringArrayVar(&owners, "owner", nil,
-		"also send to the mailboxes of the identity `NAME`, even without a title (repeatable)")
+		"fail instead of skipping a mailbox of the identity `NAME` (repeatable)")
 	return c
 }
 

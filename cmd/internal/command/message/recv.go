@@ -395,7 +395,7 @@ func (r *recv) setAside(ctx context.Context, m *client.Message, cause error, beg
 	return nil
 }
 
-// awaitHandle waits for the lock of the pins, which the handle of a first contact needs.
+// awaitHandle waits for the lock of the pins, which the handle of a new sender needs.
 func (r *recv) awaitHandle(ctx context.Context, m *client.Message) error {
 	if m.Trust != client.TrustNew {
 		return nil

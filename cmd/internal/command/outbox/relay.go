@@ -43,7 +43,7 @@ func (o *command) newRelay() *cobra.Command {
 	flags.DurationVar(&config.Lease, "lease", outbox.DefaultLease, "how long a dead replica keeps the others waiting")
 	flags.DurationVar(&config.Poll, "poll", outbox.DefaultPoll, "the pause between two searches for new rows")
 	flags.StringArrayVar(&config.Owners, "owner", nil,
-		"also publish to the mailboxes of the identity `NAME`, even without a title (repeatable)")
+		"let the copies for the identity `NAME` wait instead of skipping it (repeatable)")
 	flags.BoolVar(&config.RequireAll, "require-all", false,
 		"let a topic's rows wait instead of skipping a subscriber without a title")
 	flags.StringVar(&probeAddress, "probe-listen", "",

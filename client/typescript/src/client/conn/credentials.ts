@@ -100,6 +100,13 @@ export class Credentials {
     }
     return this.#current!.membership
   }
+  /** The error for a service without an organisation, which could only take a node's word for a key. */
+  get missingOrganisation(): SealMQError | undefined {
+    if (this.membership || this.principal.includes('/')) return undefined // Operators have no mail.
+    return new SealMQError('config', 'the client certificate names no organisation, so no name can be verified', {
+      hint: 'Run this where the CAs are, and follow what it prints: sealmq org init. Stored messages wait meanwhile',
+    })
+  }
   /** The name that grants refer to. */
   get principal(): string {
     const { subjectAltName = '' } = this.#get().leaf

@@ -279,6 +279,13 @@ export class Nodes {
     return option(this.hello.options, OPTION.hello_reply.urgent_renewal) !== undefined
   }
 
+  /** Fetches the renewal of a service's certificate that names no organisation, and throws if none does. */
+  async requireOrganisation(): Promise<void> {
+    const { credentials } = this.how
+    if (credentials.missingOrganisation) await this.renew()
+    if (credentials.missingOrganisation) throw credentials.missingOrganisation
+  }
+
   /** Puts a renewed certificate into use, if the cluster has one. It never fails. */
   renew(): Promise<void> {
     return this.#renewing.run(async () => {

@@ -66,14 +66,18 @@ export const partOf = (parts: Parts, name: string): Buffer => parts.get(name) ??
 export const readCredentialsText = (path: string): string => textOf(path, readSecret(path, MAX_BYTES))
 
 /**
- * Returns the directory in which a client keeps what it learns, if the file has one. With `create`, the directory is
- * made where that is possible.
+ * Returns the directory in which a client keeps what it learns, so that it remembers replaced keys and owners after a
+ * restart. With `create`, the directory is made where that is possible.
  */
 export function openStateDir(path: string, create: boolean): string | undefined {
   if (!path) return undefined
   const dir = `${path}.state`
   try {
     if (create) makeDir(dir)
+  } catch {
+    // Signed names protect a client that can save nothing.
+  }
+  try {
     if (!statSync(dir, { throwIfNoEntry: false })?.isDirectory()) return undefined
     stamp(join(dir, 'pins.toml')) // This throws if the directory is another user's.
     return dir

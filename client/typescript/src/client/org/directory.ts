@@ -2,7 +2,8 @@
 // keys that verify them come from the client's certificate and options, and the time from its clock.
 import { EMPTY } from '../../internal/bytes.js'
 import { FRESH_FOR } from '../../internal/limits.js'
-import { HOUR, MINUTE, SECOND } from '../../internal/time.js'
+import { HOUR, SECOND } from '../../internal/time.js'
+import { isName } from '../../wire/index.js'
 import type { Credentials } from '../conn/credentials.js'
 import { retry } from '../conn/retry.js'
 import { CONTROL, type Routes } from '../conn/routes.js'
@@ -36,8 +37,6 @@ export { FRESH_FOR }
 
 /** The limit for a lookup that a message depends on. */
 export const LOOK_UP_WITHIN = 5 * SECOND
-/** The limit for a lookup that only sets `Message.signed`, and the pause after it has failed. */
-const GLANCE = { within: SECOND, again: MINUTE }
 /** How long the client relies on statements even if it has a reason for doubt. */
 const ASK_AGAIN_AFTER = 2 * SECOND
 const NAMES_KEPT = 32_768
@@ -47,10 +46,18 @@ const RETIRED_NOTE = Buffer.of(0x81)
 
 /** The error for a name or a title that lacks the signature of an organisation. */
 export class Unsigned extends SealMQError {
+  readonly #subject: string
+
   /** NAME in the hint stands for the owner's name. */
   constructor({ name, fingerprint }: Named, reason: string, hint: string) {
     const detail = `"${name}" ${fingerprint ? `with the key ${fingerprint} ` : ''}${reason}`
     super('key_changed', detail, { hint: hint.replaceAll('NAME', () => shellWord(name)) })
+    this.#subject = name
+  }
+
+  /** The name that lacks the signature. */
+  get subject(): string {
+    return this.#subject
   }
 }
 
@@ -61,6 +68,18 @@ export class Lapsed extends Unsigned {
   }
 }
 
+/** Begins the hint of a client that was upgraded before its cluster had finished the move to signed names. */
+const FINISH_MOVE =
+  'The cluster has not finished its move to signed names. Run this where the CAs are, and follow what it prints: ' +
+  'sealmq org init. '
+
+/** Whether a refusal may be due to an unfinished move to signed names. */
+export const isBeforeMove = (refusal: SealMQError): boolean => refusal.hint?.startsWith(FINISH_MOVE) === true
+
+const awaitsMove = (by?: Authority): boolean => by !== undefined && !by.chosen && !by.since
+
+const explain = (by: Authority | undefined, hint: string): string => (awaitsMove(by) ? FINISH_MOVE + hint : hint)
+
 interface Named {
   name: string
   fingerprint?: string
@@ -69,8 +88,7 @@ interface Named {
 /** The organisation whose signature counts for a name or a mailbox. */
 export interface Authority extends PinAuthority {
   key: string
-  /** Whether the client refuses what the organisation has not signed. */
-  enforced: boolean
+  /** When the move to signed names was finished, or 0. Pins stand in for signatures on the mail from before it. */
   since: number
 }
 
@@ -80,7 +98,6 @@ interface Lookup {
   mailbox: string
   ofName?: Authority
   ofMailbox?: Authority
-  glance?: boolean
 }
 
 interface Found {
@@ -119,34 +136,28 @@ export class Directory {
     return this.credentials.rulesRevision
   }
 
-  /** Returns what a sender's organisation says of it, and what the client requires. */
+  /** Returns what a sender's organisation says of it. */
   async collectEvidence(sender: Claim): Promise<Evidence> {
     const now = Date.now()
     const by = this.authorityOf(sender.name)
-    if (!by) return { verdict: {}, enforced: false }
-    const { enforced } = by
-    const enough = ({ keys }: Found) => {
-      const { signed, past } = verdictOf(keys, sender.keys, now)
-      // Until the key itself is signed, the organisation may choose among several successors.
-      return enforced ? signed?.key === sender.key : Boolean(signed || past || !keys.length)
-    }
-    const lookup = { name: sender.name, mailbox: '', ofName: by, glance: !enforced }
-    const found = isPrincipal(sender.name) ? await this.#find(lookup, enough) : undefined
-    const keys = found?.keys ?? []
-    const { verdict, successor } = enforced
-      ? await this.#judgeEnforcedName(keys, sender, now)
-      : { verdict: verdictOf(keys, sender.keys, now), successor: undefined }
-    if (verdict.signed || !enforced) return { verdict, enforced, by, retired: this.#recall(lookup).retired }
-    if (found?.failed) throw found.failed
-    const error = new Unsigned(sender, ...whyUnsigned(verdict))
-    return { verdict, successor, enforced, by, unsigned: { error, pinCountsUntil: by.since } }
+    // Until the key itself is signed, the organisation may choose among several successors.
+    const enough = ({ keys }: Found) => verdictOf(keys, sender.keys, now).signed?.key === sender.key
+    const lookup = { name: sender.name, mailbox: '', ofName: by }
+    const found = await this.#find(lookup, enough)
+    const { verdict, successor } = await this.#judgeName(found.keys, sender, now)
+    if (verdict.signed) return { verdict, by, retired: this.#recall(lookup).retired }
+    if (found.failed) throw found.failed
+    const error = new Unsigned(sender, ...whyUnsigned(verdict, by))
+    // Before the move, all mail so far is from before it.
+    const pinCountsUntil = awaitsMove(by) ? now + FRESH_FOR : (by?.since ?? 0)
+    return { verdict, successor, by, unsigned: { error, pinCountsUntil } }
   }
 
   /**
    * The overlap of a replaced key ends a day after its successor was signed, or a day after the client first saw that
    * statement, whichever is earlier. A wrong clock at the organisation thus cannot prolong it.
    */
-  async #judgeEnforcedName(keys: Statement[], c: Claim, now: number): Promise<Pick<Evidence, 'verdict' | 'successor'>> {
+  async #judgeName(keys: Statement[], c: Claim, now: number): Promise<Pick<Evidence, 'verdict' | 'successor'>> {
     const verdict = verdictOf(keys, c.keys, now)
     const { past } = verdict
     const successor = past && keys.filter((s) => s.since > past.since).sort((a, b) => a.since - b.since)[0]?.key
@@ -172,24 +183,42 @@ export class Directory {
     return !!name?.key && this.self.keys.includes(name.key) && Date.now() < name.until
   }
 
-  /**
-   * Until when receivers accept new messages of the client's key if the organisation has replaced it, or else Infinity.
-   * Without enforced names, each receiver's pins decide, and a sender cannot know them.
-   */
+  /** Until when receivers accept the client's new messages if the organisation has replaced its key, or Infinity. */
   async findKeyEnd(): Promise<number> {
     const lookup = this.#lookupFor(this.self.name, '')
-    if (!lookup.ofName?.enforced || !isPrincipal(lookup.name)) return Infinity
+    if (!lookup.ofName) return Infinity
     const { keys, failed } = await this.#find(lookup, () => true)
     if (!keys.length && failed?.retryable) throw failed
-    const { other, past } = (await this.#judgeEnforcedName(keys, this.self, Date.now())).verdict
+    const { other, past } = (await this.#judgeName(keys, this.self, Date.now())).verdict
     return other && past ? past.until : Infinity
+  }
+
+  /**
+   * Throws if no organisation has ever signed the client's key, so that no receiver would open its message. An expired
+   * name passes, because a renewal opens the messages that were sent meanwhile.
+   */
+  async checkOwnSignature(owner?: Claim): Promise<void> {
+    const { self, credentials } = this
+    const lookup = this.#lookupFor(self.name, '')
+    if (!credentials.membership) throw new SealMQError('permission_denied', 'only a service can send')
+    if (owner?.is(self.name, self.key)) return
+    // The nodes may still be storing the statement in the certificate.
+    const isOwn = (s?: Statement) => s?.subject === self.name && self.keys.includes(s.key ?? '')
+    if (isOwn(credentials.membership.name) || this.#recall(lookup).keys.some(isOwn)) return
+    // Receivers may believe another organisation about this name, and verify for themselves.
+    if ((await this.#fetch(lookup)).flatMap(parsed).some(isOwn)) return
+    const sign =
+      "Sign it in place of any other key, where the organisation's key is: " +
+      `sealmq org sign ${shellWord(self.name)} ${self.key}`
+    const detail = "the organisation has not signed this identity's key, so receivers would refuse the message"
+    throw new SealMQError('key_changed', detail, { hint: explain(lookup.ofName, sign) })
   }
 
   /** Returns a warning, at most hourly, if the client's signed name has expired by what `findKeyEnd` has looked up. */
   takeExpiryWarning(): SealMQError | undefined {
     const [now, lookup] = [Date.now(), this.#lookupFor(this.self.name, '')]
     const { other, past } = verdictOf(this.#recall(lookup).keys, this.self.keys, now)
-    if (!lookup.ofName?.enforced || other || !past || now < past.until || now - this.#warnedOfExpiry < HOUR) return
+    if (other || !past || now < past.until || now - this.#warnedOfExpiry < HOUR) return
     this.#warnedOfExpiry = now
     const detail = `this service's signed name expired on ${dateOf(past.until)}, so receivers refuse its new messages`
     const hint = `They open once this is run where the organisation's key is: sealmq renew ${shellWord(lookup.name)}`
@@ -199,7 +228,7 @@ export class Directory {
   /** Until when organisations have vouched for a key, and for its title if there is a mailbox. It is 0 for never. */
   async signedUntil(claim: Pick<Claim, 'name' | 'keys'>, mailbox = ''): Promise<number> {
     const lookup = this.#lookupFor(claim.name, mailbox)
-    if (!lookup.ofName || !isPrincipal(claim.name)) return 0
+    if (!lookup.ofName) return 0
     const end = ({ keys, titles }: Found) => {
       const { signed, past } = verdictOf(keys, claim.keys, Date.now())
       // A title for everything, or for everybody, must not let a running service pose as an earlier owner.
@@ -212,26 +241,25 @@ export class Directory {
   }
 
   /**
-   * Returns what organisations have signed about the owner of a mailbox. It throws if the name or the title is not
-   * signed although the client enforces that. With `always`, it requires both in any case.
+   * Returns what organisations have signed about the owner of a mailbox. It throws unless the name and the title are
+   * signed. An operator cannot check either, and `checkOwnSignature` lets it seal nothing.
    */
-  async checkOwner(owner: Claim, mailbox: string, always = false): Promise<Admission> {
+  async checkOwner(owner: Claim, mailbox: string): Promise<Admission> {
     if (this.self.is(owner.name, owner.key)) return {}
-    return this.judgeOwner(owner, mailbox, always)
+    return this.judgeOwner(owner, mailbox)
   }
 
   /** Like `checkOwner`, but without an exception for the client itself. */
-  async judgeOwner(owner: Claim, mailbox: string, always: boolean): Promise<Admission> {
+  async judgeOwner(owner: Claim, mailbox: string): Promise<Admission> {
     const [now, lookup] = [Date.now(), this.#lookupFor(owner.name, mailbox)]
-    const titled = always || lookup.ofMailbox?.enforced === true
-    const title = { at: now, by: lookup.ofMailbox, enforced: lookup.ofMailbox?.enforced === true, exact: 0 }
-    if (!titled && !lookup.ofName?.enforced) return { by: lookup.ofName, title }
+    const title = { at: now, by: lookup.ofMailbox, exact: 0 }
+    if (!lookup.ofName || !lookup.ofMailbox) return { by: lookup.ofName, title }
     const check = ({ keys, titles }: Found): Statement | Unsigned => {
       const verdict = verdictOf(keys, owner.keys, now)
-      if (verdict.signed) return (titled && untitled(owner, mailbox, titles, now)) || verdict.signed
+      if (verdict.signed) return untitled(owner, lookup, titles, now) ?? verdict.signed
       const until = titledUntil(titles)
       const lapsed = until > 0 && (until <= now || verdict.other || verdict.past) && !endedAsPlanned(keys, now)
-      return new (lapsed ? Lapsed : Unsigned)(owner, ...whyUnsigned(verdict))
+      return new (lapsed ? Lapsed : Unsigned)(owner, ...whyUnsigned(verdict, lookup.ofName))
     }
     const found = await this.#find(lookup, (known) => {
       const signed = check(known)
@@ -240,7 +268,7 @@ export class Directory {
     const result = check(found)
     if (result instanceof Unsigned) throw found.failed ?? result
     title.exact = findExactTitle(found.titles, lookup, now)
-    return { by: lookup.ofName, signed: result.since, titled, title }
+    return { by: lookup.ofName, signed: result.since, title }
   }
 
   /** After the pins have refused an owner, its next check looks for a newer title. */
@@ -249,32 +277,13 @@ export class Directory {
     if (known) known.at = -Infinity
   }
 
-  /** Whether an owner has a signed name and a title for a mailbox. */
-  async hasTitle(owner: Claim, mailbox: string): Promise<boolean> {
-    try {
-      await this.checkOwner(owner, mailbox, true)
-      return true
-    } catch (e) {
-      if (asError(e).retryable) throw e
-      return false
-    }
-  }
-
-  /** Whether the organisation signs a key at present. */
-  async isSigned(claim: Claim): Promise<boolean> {
-    const signed = ({ keys }: Found) => verdictOf(keys, claim.keys, Date.now()).signed !== undefined
-    const found = await this.#find(this.#lookupFor(claim.name, ''), signed)
-    if (!signed(found) && found.failed) throw found.failed
-    return signed(found)
-  }
-
   /**
    * Throws unless the owner that a node has listed for a mailbox has a title for it. That only saves work: the key that
    * a message is sealed to must pass `checkOwner`.
    */
   async checkSubscriber(name: string, mailbox: string): Promise<void> {
     const [now, lookup] = [Date.now(), this.#lookupFor(name, mailbox)]
-    const check = (titles: Statement[] = []) => untitled({ name }, mailbox, titles, now)
+    const check = (titles: Statement[] = []) => untitled({ name }, lookup, titles, now)
     const found = lookup.ofMailbox && (await this.#find(lookup, ({ titles }) => !check(titles)))
     const refusal = check(found?.titles)
     if (refusal && found && endedAsPlanned(found.keys, now))
@@ -313,13 +322,15 @@ export class Directory {
     return lookup.ofName ? (await this.#find(lookup, () => true)).keys : []
   }
 
+  /** Only an operator has none. It throws for a service without an organisation. */
   authorityOf(name: string): Authority | undefined {
     const scope = scopeOf(this.scopes, name)
-    if (scope) return { key: scope.key, enforced: true, since: scope.since, chosen: true, joined: Infinity }
+    if (scope) return { key: scope.key, since: scope.since, chosen: true, joined: Infinity }
     const m = this.credentials.membership
+    if (!m && this.credentials.missingOrganisation) throw this.credentials.missingOrganisation
     if (!m) return undefined
     const joined = Math.min(m.enforced || Infinity, m.name?.since ?? Infinity)
-    return { key: m.signer.key, enforced: m.enforced > 0, since: m.enforced, chosen: false, joined }
+    return { key: m.signer.key, since: m.enforced, chosen: false, joined }
   }
 
   #lookupFor(name: string, mailbox: string): Lookup {
@@ -340,22 +351,27 @@ export class Directory {
 
   /** Asks the cluster, unless the statements that the client remembers are fresh and `enough`. */
   async #find(q: Lookup, enough: (known: Found) => boolean): Promise<Found> {
+    // Nothing is signed about an invalid name, and a node would end the connection.
+    if (!isPrincipal(q.name) || (q.mailbox && !isName(q.mailbox))) return { keys: [], titles: [] }
     const now = Date.now()
     const known = this.#recallFresh(q, now)
     if (known && enough(known)) return known
     try {
-      const list = () => this.routes.ask(CONTROL, 'statement_list', { name: q.name, mailbox: q.mailbox, after: EMPTY })
-      const ask = () => this.#lookups.runFresh(`${q.mailbox} ${q.name}`, list)
-      const reply = await retry(this.life, { timeout: q.glance ? GLANCE.within : LOOK_UP_WITHIN }, 'asks', ask)
+      const answer = await this.#fetch(q)
       // Another lookup may have learned more in the meantime.
-      const found = select(this.#names.set(q.name, merged(this.#recall(q), q, reply.statements, now)), q, freshAt(now))
-      if (q.ofName?.enforced) await this.#noteEarlySightings(q.name, found.keys, now)
+      const found = select(this.#names.set(q.name, merged(this.#recall(q), q, answer, now)), q, freshAt(now))
+      await this.#noteEarlySightings(q.name, found.keys, now)
       return found
     } catch (e) {
-      // Otherwise every session would wait for a cluster that cannot answer.
-      if (q.glance) this.#names.set(q.name, { ...this.#recall(q), at: now + GLANCE.again - FRESH_FOR })
       return { ...select(this.#recall(q), q, () => true), failed: asError(e) }
     }
+  }
+
+  /** Returns the unverified statements for a lookup. */
+  async #fetch({ name, mailbox }: Lookup): Promise<Buffer[]> {
+    const list = () => this.routes.ask(CONTROL, 'statement_list', { name, mailbox, after: EMPTY })
+    const ask = () => this.#lookups.runFresh(`${mailbox} ${name}`, list)
+    return (await retry(this.life, { timeout: LOOK_UP_WITHIN }, 'asks', ask)).statements
   }
 }
 
@@ -407,26 +423,25 @@ function findExactTitle(titles: Statement[], { name, mailbox }: Lookup, now: num
 }
 
 /** Returns an error unless one of an owner's titles for a mailbox is still valid. */
-function untitled(owner: Named, mailbox: string, titles: Statement[], now: number): Unsigned | undefined {
+function untitled(owner: Named, q: Lookup, titles: Statement[], now: number): Unsigned | undefined {
   const until = titledUntil(titles)
   if (now < until) return undefined
-  return new (until ? Lapsed : Unsigned)(
-    owner,
-    until ? `has a title for the mailbox that expired on ${dateOf(until)}` : 'has no signed title for the mailbox',
-    `If NAME should own this mailbox, run this where the organisation's key is: sealmq org title NAME ${mailbox}`,
-  )
+  const hint =
+    "If NAME should own this mailbox, run this where the organisation's key is: " + `sealmq org title NAME ${q.mailbox}`
+  if (until) return new Lapsed(owner, `has a title for the mailbox that expired on ${dateOf(until)}`, hint)
+  return new Unsigned(owner, 'has no signed title for the mailbox', explain(q.ofMailbox, hint))
 }
 
 /** Says why a name is not signed, and what its organisation can do about that. */
-function whyUnsigned({ other, past }: Verdict): [reason: string, hint: string] {
+function whyUnsigned({ other, past }: Verdict, by?: Authority): [reason: string, hint: string] {
   const sign =
     "ask the service's owner for the output of sealmq id show --key, and sign it in place of any other key, " +
     "where the organisation's key is: sealmq org sign NAME KEY"
   const repair =
     'If a restore has brought back a former key, the owner runs: sealmq mailbox create MAILBOX --ensure. After a ' +
     `theft, it takes its mailboxes back: sealmq mailbox reclaim --yes. If the service has a new key, ${sign}`
-  if (other) return ['is not the key that the organisation has signed for this name', repair]
+  if (other) return ['is not the key that the organisation has signed for this name', explain(by, repair)]
   const renew = "If the service should still have access, run this where the organisation's key is: sealmq renew NAME"
-  if (past) return [`was signed only until ${dateOf(past.until)}`, renew]
-  return ['is not signed by the organisation', `If the service is genuine, ${sign}`]
+  if (past) return [`was signed only until ${dateOf(past.until)}`, explain(by, renew)]
+  return ['is not signed by the organisation', explain(by, `If the service is genuine, ${sign}`)]
 }

@@ -16,7 +16,7 @@ const UNIT_PREFIX = 'org1:'
 
 export interface Membership {
   signer: Signer
-  /** Since when unsigned names are refused, or 0 if they are not. */
+  /** When the move to signed names was finished, or 0 until it is. */
   enforced: number
   /** The signed name of the certificate's holder. */
   name?: Statement

@@ -7,7 +7,6 @@ export interface TitleClaim {
   /** When the client has asked. */
   at: number
   by?: PinAuthority
-  enforced: boolean
   /** When a valid title for this very name and mailbox was signed, or 0. */
   exact: number
 }
@@ -21,13 +20,9 @@ export interface Expected {
 /** What the client has found out about an owner before it asks the pins. */
 export interface Admission {
   by?: PinAuthority
-  /** Since when the organisation has signed the key, if the client requires that. */
+  /** Since when the organisation has signed the key. */
   signed?: number
-  /** Whether the organisation has signed that the name may own the mailbox. */
-  titled?: boolean
   title?: TitleClaim
-  /** Whether a publisher has named this owner. */
-  allowed?: boolean
 }
 
 /** Throws unless a message may be sealed to an owner. */
@@ -42,6 +37,4 @@ export interface OwnerClaim extends Admission {
   wanted?: Expected
   /** Who has named the mailbox for answers. */
   asker?: Expected
-  /** The owner gets only the messages that require it, and is not pinned as the owner. */
-  replyOnly?: boolean
 }

@@ -17,10 +17,7 @@ export class UnsavedPins implements PinStore {
   revision = 0
   readonly #all = new Pinned()
 
-  constructor(
-    knownOnly: boolean,
-    readonly onUnsaved: () => void,
-  ) {
+  constructor(knownOnly: boolean) {
     this.#all.knownOnly = knownOnly
   }
 
@@ -40,7 +37,6 @@ export class UnsavedPins implements PinStore {
     const { changes, value, refusal } = askRule(this.#all, rule)
     applyChanges(this.#all, changes)
     this.revision += changes.length
-    if (changes.length && !this.#all.isKnownOnly) this.onUnsaved()
     if (refusal) throw refusal
     return value as T
   }

@@ -9,9 +9,9 @@ import { isLearned, MARK, type Owner, type Pinned } from './state.js'
 
 /** Returns the entries that pin the claim's owner. `former` is the owner that yields to it, if any. */
 export function ownerEntries(claim: OwnerClaim, former = ''): Buffer[] {
-  const { signer, mailbox, me, title, allowed, wanted, asker } = claim
+  const { signer, mailbox, me, title, wanted, asker } = claim
   const entry = ownerEntry(mailbox, signer.name)
-  const isChosen = signer.name === me || allowed || wanted || asker
+  const isChosen = signer.name === me || wanted || asker
   if (!title || (isChosen && !former)) return [entry]
   const marks = (title.by ? 0 : MARK.older) | (isChosen ? MARK.added : 0)
   // A title from a clock that is ahead must not lose to one that was signed before it.
@@ -20,7 +20,7 @@ export function ownerEntries(claim: OwnerClaim, former = ''): Buffer[] {
 
 /** Whether a newer title would let a claim take the place of the pinned owner, if the message allows that. */
 export function mayYield(all: Pinned, { name, origin }: Owner, { mailbox, me, title }: OwnerClaim): boolean {
-  if (!title?.enforced || !isLearned(origin) || name === me || all.file?.owners.has(mailbox)) return false
+  if (!title?.by || !isLearned(origin) || name === me || all.file?.owners.has(mailbox)) return false
   // An organisation that cannot replace the owner's key must not replace the owner either.
   const pin = pinOf(all, name)
   if (pin && !heeds(pin, title.by)) return false
@@ -44,11 +44,11 @@ export function adviseTitle({ signer, mailbox, title }: OwnerClaim): string {
   if (title?.exact)
     return (
       "If that is right, end the new owner's title and sign it anew, where the organisation's key is: " +
-      `sealmq org withdraw ${words} && sealmq org title ${words}`
+      `sealmq org withdraw ${words} && sealmq org title ${words} --yes`
     )
   return (
     "If that is right, sign a new title for this very mailbox and its new owner, where the organisation's key is: " +
-    `sealmq org title ${words}`
+    `sealmq org title ${words} --yes`
   )
 }
 

@@ -10,8 +10,8 @@ import { MARK, newPin, OFFERS_MAX, type Pin, type Pinned, PINS_MAX, withOffer } 
 import type { Change } from './store.js'
 
 /**
- * How well a sender is known. `pinned`: the key matches the pin for the name. `new`: this is a first contact, and an
- * ack pins the key. `former`: the key has since been replaced, or has lost the organisation's signature.
+ * How well a sender is known. `pinned`: the key matches the pin for the name. `new`: the key is signed, and an ack
+ * pins it. `former`: the key has since been replaced, or has lost the organisation's signature.
  */
 export type Trust = 'pinned' | 'new' | 'former'
 
@@ -22,7 +22,7 @@ export interface Standing {
   moved?: boolean
 }
 
-/** What an organisation says of a claim. Only `by` is set unless the client requires its signature. */
+/** What an organisation says of a claim. */
 export interface Vouched {
   by?: PinAuthority
   /** Since when the organisation has signed the key. */
@@ -113,12 +113,6 @@ export const namesake = (c: Claim) =>
 const unknown = (c: Claim) =>
   c.refused(
     'is not pinned, and this client trusts only pinned identities',
-    'Ask that service for the output of sealmq id show --key, and pin that in place of any other key: sealmq ' +
-      'trust add NAME KEY',
-  )
-export const unverified = (c: Claim) =>
-  c.refused(
-    'is neither signed by the organisation nor pinned',
     'Ask that service for the output of sealmq id show --key, and pin that in place of any other key: sealmq ' +
       'trust add NAME KEY',
   )

@@ -1,40 +1,12 @@
 // The rules by which a mailbox belongs to a name; see docs/reference/trust.md.
-import { SealMQError, shellWord } from '../error.js'
+import type { SealMQError } from '../error.js'
 import type { Expected, OwnerClaim } from './admission.js'
 import { pinOf } from './combine.js'
 import { ownerEntry } from './format.js'
 import { adviseTitle, hasNewerTitle, mayYield, OwnerChanged, ownerEntries } from './moves.js'
-import { type Claim, meet, otherPrincipal, PINS_FULL, type Standing } from './names.js'
-import { type Pinned, PINS_MAX } from './state.js'
+import { type Claim, meet, otherPrincipal, type Standing } from './names.js'
+import { type Owner, type Pinned, PINS_MAX } from './state.js'
 import type { Change } from './store.js'
-
-/** Whether the client has a reason for this owner, whatever the mailbox is called. */
-const isCertain = ({ signer, me, wanted, allowed, titled }: OwnerClaim): boolean =>
-  Boolean(signer.name === me || (wanted && !wanted.key) || allowed || titled)
-
-/**
- * Whether the client is pinned as the owner only because it has refused another owner for the mailbox's name. It has
- * never seen a key record of its own for that mailbox.
- */
-function isPresumedOwn(all: Pinned, { mailbox, me }: OwnerClaim): boolean {
-  const pinned = all.ownerOf(mailbox)
-  return pinned?.name === me && Boolean(pinned.offered) && pinned.records.size === 0 && all.homeOf(mailbox) === me
-}
-
-/** Whether only a title can admit an owner, because the name of the mailbox implies the client. */
-export const intrudesAtHome = (all: Pinned, claim: OwnerClaim): boolean =>
-  !isCertain(claim) &&
-  (all.ownerOf(claim.mailbox) ? isPresumedOwn(all, claim) : all.homeOf(claim.mailbox) === claim.me)
-
-/** Whether the client may have to answer a request in the mailbox. */
-export const mayAwaitReplies = ({ wanted, asker }: OwnerClaim): boolean => Boolean(wanted || asker)
-
-/** The error for another message than a reply; see `replyOnly`. */
-export const onlyForReplies = (c: Claim): SealMQError =>
-  c.refused(
-    "owns a mailbox under this service's name without a title, and is accepted only for replies",
-    'If the message is meant for NAME, pass that name in the option owner',
-  )
 
 /** An error unless the owner is the expected one. */
 export function unexpected(e: Expected | undefined, c: Claim): SealMQError | undefined {
@@ -50,7 +22,7 @@ export function unexpected(e: Expected | undefined, c: Claim): SealMQError | und
 /** The name of the pinned owner, if the claim would have to replace it. */
 function findOtherOwner(all: Pinned, claim: OwnerClaim): string | undefined {
   const name = all.ownerOf(claim.mailbox)?.name
-  return name === claim.signer.name || isPresumedOwn(all, claim) ? undefined : name
+  return name === claim.signer.name ? undefined : name
 }
 
 interface PinnedOwner {
@@ -68,10 +40,10 @@ export function pinOwner(all: Pinned, changes: Change[], claim: OwnerClaim): Pin
   const standing = signer.name === me ? undefined : meet(all, changes, signer, claim)
   if (!isNew) return { isNew, standing }
   const before = all.owners.get(mailbox)
-  if (before) changes.push(ownerEntry(mailbox, '')) // That owner yields, or was only presumed.
+  if (before) changes.push(ownerEntry(mailbox, '')) // That owner yields.
   // A copy of the credentials' owner is not learned.
   if (all.ownerOf(mailbox)?.name === signer.name) changes.push(ownerEntry(mailbox, signer.name))
-  else changes.push(...ownerEntries(claim, before?.name === me ? '' : before?.name))
+  else changes.push(...ownerEntries(claim, before?.name))
   return { isNew, standing, former: findOtherOwner(all, claim) }
 }
 
@@ -80,27 +52,16 @@ export function judgeOwner(all: Pinned, changes: Change[], claim: OwnerClaim): b
   const { signer: c, mailbox, me, wanted, asker } = claim
   const pinned = all.ownerOf(mailbox)
   if (pinned?.name === c.name) return confirmOwner(all, claim)
-  if (pinned && findOtherOwner(all, claim)) {
+  if (pinned) {
     const yields = !wanted?.key && !unexpected(wanted, c) && !unexpected(asker, c) && mayYield(all, pinned, claim)
     if (yields && hasNewerTitle(pinned, claim)) return true
-    throw rival(all, changes, claim, pinned.name, yields ? adviseTitle(claim) : undefined)
+    throw rival(all, changes, claim, pinned, yields ? adviseTitle(claim) : undefined)
   }
   const notWanted = unexpected(wanted, c)
   if (notWanted) throw notWanted
-
-  const home = all.homeOf(mailbox)
-  const named = c.name === me || (wanted && !wanted.key)
-  const certain = c.name === home || isCertain(claim)
-  if (home && !certain && !claim.replyOnly) throw rival(all, changes, claim, home)
-  const notAsker = unexpected(asker, c)
-  if (notAsker && !pinOf(all, c.name) && !certain && !wanted) throw notAsker
-  if (claim.replyOnly) return false // Otherwise a request could claim any mailbox under the client's name.
-
-  // Mailboxes whose owner is known without a pin leave room for first contacts, which are refused without one.
-  if (named) return all.owners.size < (PINS_MAX * 3) / 4
-  if (c.name === home || claim.titled || wanted || (asker && !notAsker)) return all.owners.size < PINS_MAX / 2
-  if (all.owners.size >= PINS_MAX) throw new SealMQError('config', 'the owner cannot be pinned', { hint: PINS_FULL })
-  return true
+  // An owner has a title, and so needs no pin.
+  const isChosen = c.name === me || (wanted && !wanted.key)
+  return all.owners.size < PINS_MAX * (isChosen ? 3 / 4 : 1 / 2)
 }
 
 /**
@@ -122,22 +83,15 @@ const ACCEPT =
   'saves no pins, restart it instead'
 
 /** Refuses an owner, and notes it for somebody to accept. */
-function rival(all: Pinned, changes: Change[], claim: OwnerClaim, rightful: string, advice = ACCEPT): SealMQError {
+function rival(all: Pinned, changes: Change[], claim: OwnerClaim, pinned: Owner, advice = ACCEPT): SealMQError {
   const { signer: c, mailbox, me, by } = claim
   if (!c.from(c.name) && pinOf(all, c.name)?.key !== c.key && c.name !== me) return otherPrincipal(c)
-  const pinned = all.ownerOf(mailbox)
-  if (pinned ? pinned.offered !== c.name || pinned.rival?.key !== c.key : all.owners.size < PINS_MAX) {
+  const rightful = pinned.name
+  if (pinned.offered !== c.name || pinned.rival?.key !== c.key) {
     changes.push((all) => {
       all.setOwner(mailbox, rightful)
       Object.assign(all.owners.get(mailbox)!, { offered: c.name, rival: c.first(by) })
     })
-  }
-  if (rightful === me && (!pinned || isPresumedOwn(all, claim))) {
-    const detail = `the mailbox is under this service's name, but "${c.name}" owns it without a title`
-    const hint =
-      "If that is right, pass that name in the option owner, or run this where the organisation's key is: " +
-      `sealmq org title ${shellWord(c.name)} MAILBOX`
-    return new SealMQError('key_changed', detail, { hint })
   }
   return new OwnerChanged(rightful, c.name, advice)
 }

@@ -13,14 +13,12 @@ import { askRule, type Change } from './store.js'
 /** What the client knows about a sender besides the pins. */
 export interface Evidence {
   verdict: Verdict
-  /** The key that the organisation has signed next, if the client enforces names. */
+  /** The key that the organisation has signed next. */
   successor?: string
   by?: PinAuthority
   /** The nodes' word that all certificates of the name are retired or blocked. */
   retired?: boolean
-  /** Whether the client requires the organisation's signature. */
-  enforced: boolean
-  /** Set if it does, and has no valid one. A pin can stand in for it, for messages that were stored by a time. */
+  /** Set unless there is a valid signature. A pin can stand in for it, for messages that were stored by a time. */
   unsigned?: { error: SealMQError; pinCountsUntil: number }
   /** The client's own keys if the sender has its name. A node must then show what has replaced the sender's key. */
   ownKeys?: readonly string[]
@@ -30,7 +28,7 @@ export interface Evidence {
 export interface Acceptance {
   trust: Trust
   moved?: boolean
-  /** `trust` holds for messages that were stored by then. A later one fails with `late`, or else is a first contact. */
+  /** `trust` holds for messages that were stored by then. A later one fails with `late`. */
   until: number
   late?: SealMQError
 }
@@ -72,13 +70,16 @@ export function judgeCopy(all: Pinned, sender: string, copied: number): void {
 }
 
 function judgeByEvidence(all: Pinned, changes: Change[], c: Claim, evidence: Evidence): Acceptance {
-  const { verdict, enforced, unsigned, by } = evidence
+  const { verdict, unsigned, by } = evidence
   const byStatement = judgeByPastStatement(all, c, evidence)
   if (byStatement) return byStatement
-  const signed = enforced ? verdict.signed?.since : undefined
+  const signed = verdict.signed?.since
   const accept = (standing: Standing) => extendOverlap(c, acceptanceOf(c, standing), pinOf(all, c.name), evidence)
   if (!unsigned) return accept(judge(all, changes, c, { by, signed }))
-  const late = advise(c, unsigned.error, pinOf(all, c.name) ? 'allow-earlier' : 'add')
+  const forAll =
+    ". To open them for every receiver, run this where the organisation's key is: " +
+    `sealmq org sign ${shellWord(c.name)} ${c.key} --earlier`
+  const late = advise(c, unsigned.error, pinOf(all, c.name) ? 'allow-earlier' : 'add', verdict.past ? '' : forAll)
   const proposed: Change[] = []
   let byPin: Acceptance
   try {
@@ -97,16 +98,16 @@ function judgeByEvidence(all: Pinned, changes: Change[], c: Claim, evidence: Evi
 /** Accepts the earlier messages of a key that was signed, and that the pins do not know. */
 function judgeByPastStatement(all: Pinned, c: Claim, { verdict, unsigned }: Evidence): Acceptance | undefined {
   const { past, other } = verdict
-  if (!past || all.isKnownOnly || !(unsigned || other)) return undefined
+  if (!past || all.isKnownOnly || !unsigned) return undefined
   const pin = pinOf(all, c.name)
   if (!c.from(pin ? pin.principal : c.name)) return undefined
-  if (!pin) return { trust: 'former', until: past.until, late: unsigned?.error }
+  if (!pin) return { trust: 'former', until: past.until, late: unsigned.error }
   if (pin.blocked || c.keys.includes(pin.key)) return undefined
   // A key that descends from a former one, and has no statement of its own, may be a thief's.
   if (pin.former.some((f) => f.key === c.key || (c.succeeds(f.key) && past.since <= f.replaced))) return undefined
   // A node may be hiding that the pinned key has replaced this one.
   const end = !other && past.since < pin.firstSeen ? pin.firstSeen + OVERLAP : Infinity
-  return { trust: 'former', until: Math.min(past.until, end), late: unsigned?.error ?? replaced(c) }
+  return { trust: 'former', until: Math.min(past.until, end), late: unsigned.error }
 }
 
 export function acceptanceOf(c: Claim, { trust, moved, replaced: at = 0 }: Standing): Acceptance {
@@ -121,13 +122,13 @@ export function extendOverlap(
   c: Claim,
   accepted: Acceptance,
   known: Pick<Pin, 'key' | 'former'> | undefined,
-  { verdict, successor, enforced }: Evidence,
+  { verdict, successor }: Evidence,
 ): Acceptance {
   const i = known?.former.findIndex((f) => f.key === c.key) ?? -1
   if (!known || i < 0 || accepted.trust !== 'former') return accepted
   if (verdict.past && replacedBySameRekey(known, i, successor))
     return { ...accepted, until: Math.max(accepted.until, verdict.past.until) }
-  if (!enforced || !verdict.signed) return accepted
+  if (!verdict.signed) return accepted
   const { code, detail, hint } = replaced(c)
   const advice =
     'If the rekey was routine, the message opens once the organisation has signed the new key in place of this one: ' +
@@ -154,9 +155,9 @@ function distrusted(c: Claim, reason = DISTRUSTED): SealMQError {
 }
 
 /** Adds the subcommand of `sealmq trust` that opens a sender's earlier messages to the hint of an error. */
-function advise(c: Claim, e: SealMQError, command: string): SealMQError {
+function advise(c: Claim, e: SealMQError, command: string, more = ''): SealMQError {
   const hint =
     `${e.hint}. To open only its earlier messages, confirm the fingerprint ${c.fingerprint} with its owner, and run: ` +
-    `sealmq trust ${command} ${shellWord(c.name)} ${c.key}`
+    `sealmq trust ${command} ${shellWord(c.name)} ${c.key}${more}`
   return new SealMQError(e.code, e.detail, { hint })
 }

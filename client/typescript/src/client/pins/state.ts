@@ -95,8 +95,6 @@ export class Pinned {
   knownOnly = false
   /** The pins in the credentials. Rules read a name with `pinOf`, which combines both places. */
   file?: Pinned
-  /** How many mailboxes a name owns that are called like it, or begin with it. */
-  readonly #homes = new Map<string, number>()
 
   get isKnownOnly(): boolean {
     return this.knownOnly || this.file?.knownOnly === true
@@ -114,23 +112,9 @@ export class Pinned {
 
   /** Gives a mailbox another owner, or none if `name` is empty. */
   setOwner(mailbox: string, name: string): void {
-    const before = this.owners.get(mailbox)?.name ?? ''
-    if (before === name) return
-    this.#countHome(mailbox, before, -1)
-    this.#countHome(mailbox, name, 1)
+    if ((this.owners.get(mailbox)?.name ?? '') === name) return
     if (name) this.owners.set(mailbox, { name, records: new Map() })
     else this.owners.delete(mailbox)
-  }
-
-  #countHome(mailbox: string, name: string, n: number): void {
-    if (`${mailbox}.`.startsWith(`${name}.`)) this.#homes.set(name, (this.#homes.get(name) ?? 0) + n)
-  }
-
-  /** The longest name that a mailbox is under and that owns another mailbox under it. */
-  homeOf(mailbox: string): string | undefined {
-    for (let name = mailbox; name; name = name.replace(/\.?[^.]*$/, '')) {
-      if (this.#homes.get(name) || (this.file && this.file.#homes.get(name))) return name
-    }
   }
 
   findSighting(name: string, key: string): number | undefined {

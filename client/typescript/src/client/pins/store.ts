@@ -4,7 +4,6 @@ import { join } from 'node:path'
 import { PINS_FILE_MAX, SEEN_MAX } from '../../internal/limits.js'
 import { SECOND } from '../../internal/time.js'
 import { asError, SealMQError } from '../error.js'
-import type { Emit } from '../events.js'
 import { isReadOnly, readIfThere, replace, stamp } from '../files/disk.js'
 import { Locked, PATIENCE, retryLocked, tryLock } from '../files/lock.js'
 import { ignore, Turn } from '../wait.js'
@@ -95,9 +94,6 @@ export class Pins implements PinStore {
     dir: string,
     readonly knownOnly: boolean,
     readonly life: AbortSignal,
-    readonly emit: Emit,
-    /** Whether the client refuses unsigned names, which protects it without pins. */
-    readonly enforced: () => boolean = () => false,
   ) {
     this.#toml = join(dir, 'pins.toml')
     this.#seen = join(dir, 'pins.seen')
@@ -128,8 +124,6 @@ export class Pins implements PinStore {
         if (e instanceof Locked) throw e
         this.#stamp = ''
         if (!isReadOnly(e)) throw verdict.refusal ?? asError(e, 'config', 'the pins cannot be written')
-        const detail = 'the pins cannot be written, so new pins are lost when the process exits'
-        if (!this.enforced()) this.emit('warning', asError(e, 'config', detail))
         this.#unwritten = []
         verdict = this.#ask(rule)
       }

@@ -2,7 +2,8 @@
 import { reasonOf } from '../../envelope/index.js'
 import { MINUTE } from '../../internal/time.js'
 import { LEASE_MAX, NACK } from '../../wire/index.js'
-import { asError, isCode, SealMQError, withOutcome } from '../error.js'
+import { asError, SealMQError, withOutcome } from '../error.js'
+import { isBeforeMove } from '../org/directory.js'
 import { nack, type Verdict } from './settler.js'
 
 /** For how long a message is put aside that another receiver may be able to show. */
@@ -36,6 +37,8 @@ export function refusalOf(cause: unknown, attempt: number): Refusal {
     const hint = 'Tell the operator. The message was modified or forged, either in transit or in the cluster'
     return new Refusal(new SealMQError('bad_seal', 'a message cannot be opened', { cause, hint }), nack(NACK.bad_seal))
   }
-  const verdict = isCode(cause, 'key_changed') ? rejectLater(attempt) : nack(NACK.release)
-  return new Refusal(withOutcome(asError(cause), false), verdict)
+  const error = withOutcome(asError(cause), false)
+  if (error.code !== 'key_changed') return new Refusal(error, nack(NACK.release))
+  // The move to signed names may take longer than the attempts of a message.
+  return new Refusal(error, isBeforeMove(error) ? nack(NACK.release, ASIDE_FOR) : rejectLater(attempt))
 }

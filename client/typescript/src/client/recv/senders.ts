@@ -79,8 +79,7 @@ export class Senders {
   accept({ outcome }: Judged, message: Dated, expired: boolean): Trust {
     if (outcome instanceof SealMQError) throw outcome
     if (outcome.until === Infinity || this.#storedBy(message, outcome.until, expired)) return outcome.trust
-    if (outcome.late) throw outcome.late
-    return 'new'
+    throw outcome.late
   }
 
   /** Throws if a message of the client's own name is a copy, and a person has distrusted its first sender. */
@@ -153,7 +152,7 @@ export class Senders {
   /** Applies a late signature to an own former key. It asks the cluster only once the overlap would have ended. */
   async #extendOwnOverlap(sender: Claim, accepted: Acceptance): Promise<Acceptance> {
     const { directory } = this.#core
-    if (!directory.authorityOf(sender.name)?.enforced || Date.now() + FRESH_FOR < accepted.until) return accepted
+    if (Date.now() + FRESH_FOR < accepted.until) return accepted
     try {
       return extendOverlap(sender, accepted, this.#self, await directory.collectEvidence(sender))
     } catch (e) {

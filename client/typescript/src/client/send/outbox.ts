@@ -230,13 +230,13 @@ export class Outbox {
     if (this.#sealer && this.#sealer.sender !== sender)
       [this.#sealer, this.#spare] = [this.#spare?.sender === sender ? this.#spare : undefined, this.#sealer]
     let sealer = this.#sealer
-    // An owner that was accepted only for replies may have a title or a pin by now.
-    if (!sealer?.usable || (sealer.known.replyOnly && !draft.owner) || needsNewerSession(draft, sealer)) {
+    if (!sealer?.usable || needsNewerSession(draft, sealer)) {
       const rules = this.box.core.directory.revision
-      let known = await this.box.resolve(draft.owner, draft.admit)
+      let known = await this.box.resolve(draft.owner)
       const { directory, nodes, succession } = this.box.core
       // Receivers go by the time at which the nodes have stored a message.
       const keyEnds = (await (succession ?? directory).findKeyEnd()) - SEALED_FOR - nodes.skew
+      await directory.checkOwnSignature(known.signer)
       const expired = directory.takeExpiryWarning()
       if (expired) this.box.core.emit('warning', expired)
       const keeper = this.keeperOf(this.box.name)
@@ -251,7 +251,7 @@ export class Outbox {
       this.#sessionLife = SESSION.later
     }
     await this.findReceiptMailbox(draft)
-    if (!this.#knowsForm(draft)) await this.box.resolve(draft.owner, draft.admit)
+    if (!this.#knowsForm(draft)) await this.box.resolve(draft.owner)
     return sealer
   }
 
@@ -266,9 +266,9 @@ export class Outbox {
   }
 
   /** Makes sure that the receipt that a message asks for can arrive. */
-  async findReceiptMailbox({ receiptTo, owner, admit, deadline }: Draft): Promise<void> {
+  async findReceiptMailbox({ receiptTo, owner, deadline }: Draft): Promise<void> {
     if (!receiptTo || this.#knowsReceiptMailbox(receiptTo)) return
-    const resolve = async (maxAge: number) => (maxAge && this.box.fresh) || this.box.resolve(owner, admit)
+    const resolve = async (maxAge: number) => (maxAge && this.box.fresh) || this.box.resolve(owner)
     const ref = await receiptRoute(this.box, this.keeperOf(receiptTo).box, resolve)
     await renewInPassing(this.keeperOf(receiptTo), deadline)
     this.#receiptMailboxes ??= new Recent(RECEIPT_MAILBOXES_KEPT)

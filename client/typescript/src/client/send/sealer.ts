@@ -28,7 +28,7 @@ import { asError, SealMQError } from '../error.js'
 import type { Known, Mailbox } from '../mailbox.js'
 import { namesake } from '../pins/names.js'
 import { agrees, awaitsOwner, noKey } from '../pins/newest.js'
-import { onlyForReplies, unexpected } from '../pins/owners.js'
+import { unexpected } from '../pins/owners.js'
 import type { Draft, UploadPart } from './draft.js'
 
 /** Whether the id of a message follows from its content, and not from a counter. */
@@ -114,7 +114,6 @@ export class Sealer {
     draft.step?.checkIncarnation(this.known.incarnation)
     const refusal = unexpected(draft.owner, this.known.signer!)
     if (refusal) throw refusal
-    if (this.known.replyOnly && !draft.owner) throw onlyForReplies(this.known.signer!)
     const ahead = this.box.core.nodes.ahead()
     const now = Date.now() + ahead
     const session = this.#session

@@ -4,19 +4,13 @@ import { retry } from '../conn/retry.js'
 import type { Core } from '../core.js'
 import { badPattern, isCode, SealMQError, shellWord, usual } from '../error.js'
 import { Lapsed, Unsigned } from '../org/directory.js'
-import { pinOf } from '../pins/combine.js'
-import { type Claim, unverified } from '../pins/names.js'
 import { warnRarely } from '../warnings.js'
 import { type Body, type Draft, draft, type SendOptions, type Sent } from './draft.js'
 import { Fanout, FanoutError, type FanoutResult } from './fanout.js'
 import { fetchSubscribers, type Subscribers } from './listing.js'
 
 export interface PublishOptions extends Omit<SendOptions, 'owner'> {
-  /**
-   * Also sends to the matching mailboxes of these identities, even if they have no signed title. A client that enforces
-   * signed names still needs a title. If the client's certificate names an organisation, such an owner needs a signed
-   * name or an earlier pin, or its copy fails. Without an organisation, a first contact works, with a warning.
-   */
+  /** Owners that must not be skipped. If one lacks a signed name, or a title for a matching mailbox, its copy fails. */
   allowOwners?: readonly string[]
   /**
    * Counts every mailbox that would be skipped as a recipient that has failed. Without it, that applies only to a
@@ -66,11 +60,7 @@ export async function publish(
     if (listed !== core.nodes.hello.principal && !allowed.has(listed) && !core.directory.knowsTitle(listed, mailbox))
       await ask(core, message, () => core.directory.checkSubscriber(listed, mailbox))
     part.listedId = listedId
-    part.admit = async (owner: Claim) => {
-      const named = allowed.has(owner.name)
-      if (named) await checkNamed(core, owner, mailbox)
-      return Object.assign(await core.directory.checkOwner(owner, mailbox, !named), { allowed: named })
-    }
+    part.admit = (owner) => core.directory.checkOwner(owner, mailbox) // A session can outlast its title.
     return send(mailbox, part)
   })
   for (const { mailbox, error } of results) {
@@ -78,20 +68,7 @@ export async function publish(
     const warning = () => new SealMQError(error.code, `the subscriber ${mailbox} got no copy: ${error.detail}`, error)
     warnRarely(core, `skipped ${mailbox}`, warning)
   }
-  return published(results, o.requireAll)
-}
-
-/** Throws unless a named owner is signed or pinned. Without an organisation, it only warns. */
-async function checkNamed(core: Core, owner: Claim, mailbox: string): Promise<void> {
-  const { self, pins, directory } = core
-  // The key of a pinned name is left to the pins.
-  if (self.is(owner.name, owner.key) || (await pins.decide((all) => pinOf(all, owner.name)))) return
-  if (!directory.authorityOf(owner.name)) {
-    const reason = 'is a first contact, so a node could have supplied its key'
-    warnRarely(core, `first contact ${mailbox}`, () => owner.refused(reason, 'Confirm the fingerprint with NAME'))
-  } else if (!(await directory.isSigned(owner))) {
-    throw unverified(owner)
-  }
+  return published(results, allowed, o.requireAll)
 }
 
 function splitOptions(o: PublishOptions): [allowed: Set<string>, options: SendOptions] {
@@ -127,8 +104,9 @@ async function listSubscribers(core: Core, topic: string, message: Draft): Promi
 
 const isLeftOut = (error: unknown): boolean => error instanceof Unsigned || isCode(error, 'not_found')
 
-function published(results: FanoutResult[], requireAll = false): Published {
-  const isSkipped = ({ error }: FanoutResult) => !requireAll && isLeftOut(error) && !(error instanceof Lapsed)
+function published(results: FanoutResult[], allowed: Set<string>, requireAll = false): Published {
+  const mustFail = (e: unknown) => e instanceof Lapsed || (e instanceof Unsigned && allowed.has(e.subject))
+  const isSkipped = ({ error }: FanoutResult) => !requireAll && isLeftOut(error) && !mustFail(error)
   const all = { recipients: results.filter((r) => !isSkipped(r)), skipped: results.filter(isSkipped) }
   const first = (all.recipients.length ? all.recipients : all.skipped).find((r) => r.error)?.error
   if (!first) return all
