@@ -1,6 +1,6 @@
 """Compares the Python package with boto3 through a sidecar, and with the Node.js client: make bench-python.
 
-It starts three nodes with four mail groups and enforced names, and two services with credentials files. In each round,
+It starts three nodes with four mail groups, and two services with credentials files. In each round,
 every client runs every load once, in a new process. With --against, it compares two versions of the package instead.
 """
 

@@ -1,4 +1,4 @@
-"""The tests share one cluster with enforced names. Most run with both clients."""
+"""The tests share one cluster. Most run with both clients."""
 
 import itertools
 import os
