@@ -10,16 +10,7 @@ import (
 	"github.com/sealmq/sealmq/internal/atrest"
 	"github.com/sealmq/sealmq/internal/backup/destination"
 	"github.com/sealmq/sealmq/internal/codec"
-)
-
-const (
-	// FormerKept is how long an operator has to notice that a restore has taken the wrong backup, or lacks a mailbox.
-	// It leaves a day to complete the erasures from before the restore.
-	FormerKept = 6 * 24 * time.Hour
-
-	// UnfinishedFormer is the item in a restored cluster's list of tasks that refers to the former cluster's backups at
-	// another destination.
-	UnfinishedFormer = "former_backups"
+	"github.com/sealmq/sealmq/internal/schema"
 )
 
 // Predecessor is the signer of the cluster that a restored one has replaced for good.
@@ -71,7 +62,7 @@ func ReadPredecessor(ctx context.Context, store destination.Store, cluster [16]b
 	if listed[0].Written.After(recorded) { // A node cannot shorten the period with a false time.
 		recorded = listed[0].Written
 	}
-	return &Predecessor{former, recorded.Add(FormerKept)}, nil
+	return &Predecessor{former, recorded.Add(schema.FormerBackupsKept)}, nil
 }
 
 // ListPredecessors returns the recorded predecessor of s, and in turn its predecessors, that still have more than their

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/sealmq/sealmq/internal/schema"
 )
 
 func (b *bucket) record(former Signer, at time.Time) {
@@ -26,8 +28,8 @@ func (b *bucket) hasPredecessors(want ...Predecessor) {
 func TestOnlyASignedRecordMakesAPredecessor(t *testing.T) {
 	b, former, _ := restoredSite(t)
 	b.hasPredecessors()
-	b.record(former, b.now.Add(-FormerKept)) // The destination knows the true time.
-	want := Predecessor{former, b.now.Add(FormerKept)}
+	b.record(former, b.now.Add(-schema.FormerBackupsKept)) // The destination knows the true time.
+	want := Predecessor{former, b.now.Add(schema.FormerBackupsKept)}
 	b.hasPredecessors(want)
 	b.record(former, b.now.Add(time.Hour))
 	b.hasPredecessors(want)
@@ -42,11 +44,11 @@ func TestOnlyASignedRecordMakesAPredecessor(t *testing.T) {
 func TestPredecessorsOfTwoRestoresAreFound(t *testing.T) {
 	b, former, _ := restoredSite(t)
 	b.record(former, b.now.Add(-time.Second))
-	first, second := Predecessor{former, b.now.Add(FormerKept)}, Predecessor{Signer: b.find().Signer}
+	first, second := Predecessor{former, b.now.Add(schema.FormerBackupsKept)}, Predecessor{Signer: b.find().Signer}
 	b.become(3)
 	b.oldest()
 	b.record(second.Signer, b.now.Add(-time.Second))
-	second.KeptUntil = b.now.Add(FormerKept)
+	second.KeptUntil = b.now.Add(schema.FormerBackupsKept)
 	b.hasPredecessors(second, first)
 	b.now = second.KeptUntil
 	if err := b.remove(Former{Signer: second.Signer, Verified: 1}); err != nil {

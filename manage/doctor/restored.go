@@ -4,8 +4,8 @@ import (
 	"slices"
 
 	"github.com/sealmq/sealmq/client/admin"
-	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/human"
+	"github.com/sealmq/sealmq/internal/schema"
 )
 
 // unfinishedBackups is the name in [admin.Backups.ToDo] that stands for the backups of the restored cluster.
@@ -30,7 +30,7 @@ func Unfinished(b *admin.Backups, nodes []admin.NodeStatus) []Finding {
 			}
 		}
 		switch {
-		case name == backup.UnfinishedFormer: // See checkFormerDestination.
+		case name == schema.FormerBackupsTask: // See checkFormerDestination.
 			continue
 		case name != unfinishedBackups && lacking != nil:
 			why += "; not set up on " + joinList(lacking)
@@ -61,8 +61,8 @@ func adviseOnSetUp(b *admin.Backups) string {
 // setUpAgain has what a restore cannot carry over: what the former cluster had, and how to set it up again.
 var setUpAgain = map[string]struct{ was, next string }{
 	unfinishedBackups: {"the restored cluster has no backup destination", FinishRestore},
-	backup.UnfinishedFormer: {"an earlier cluster has left its backups at another destination",
-		"delete them there, then: sealmq backup dismiss " + backup.UnfinishedFormer},
+	schema.FormerBackupsTask: {"an earlier cluster has left its backups at another destination",
+		"delete them there, then: sealmq backup dismiss " + schema.FormerBackupsTask},
 	"leader-zone": {"the original cluster preferred one zone for its leaders",
 		"when the nodes have their zones: sealmq cluster set leader-zone=ZONE"},
 	"root_key": {"a passphrase or a key service protected the original root keys, which a restore does not repeat",

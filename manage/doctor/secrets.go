@@ -7,7 +7,7 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
-	"github.com/sealmq/sealmq/internal/backup"
+	"github.com/sealmq/sealmq/internal/schema"
 )
 
 // secretsOverdue is a day more than the 7 within which an erasure has to reach all backups.
@@ -35,14 +35,14 @@ func (f *Facts) askFormerKept(ctx context.Context, c *client.Client) {
 // checkFormerDestination reports the backups from before a restore that no prune of this cluster reaches.
 func (d *diagnosis) checkFormerDestination() {
 	b := d.Status.Backups
-	if b == nil || !slices.Contains(b.ToDo, backup.UnfinishedFormer) {
+	if b == nil || !slices.Contains(b.ToDo, schema.FormerBackupsTask) {
 		return
 	}
-	d.add(oldSecrets, backup.UnfinishedFormer, "the backups from before the restore are at another destination, "+
+	d.add(oldSecrets, schema.FormerBackupsTask, "the backups from before the restore are at another destination, "+
 		"where their secrets never expire").
 		advise("after %s, and once sealmq backup verify passes, delete them there by hand, with all their versions. "+
-			"Then: sealmq backup dismiss %s", formatTime(b.Restored.Add(backup.FormerKept).UnixMilli()),
-			backup.UnfinishedFormer)
+			"Then: sealmq backup dismiss %s", formatTime(b.Restored.Add(schema.FormerBackupsKept).UnixMilli()),
+			schema.FormerBackupsTask)
 }
 
 // checkOldSecrets reports secrets at the destination that keep erasures from completing. The nodes look at each backup.
@@ -68,7 +68,7 @@ func (d *diagnosis) checkOldSecrets() {
 
 // adviseOnFormerBackups advises deleting the backups from before a restore only when others have replaced them.
 func adviseOnFormerBackups(b *admin.Backups, now time.Time) string {
-	switch until := b.Restored.Add(backup.FormerKept); {
+	switch until := b.Restored.Add(schema.FormerBackupsKept); {
 	case now.Before(until):
 		return "keep its backups until " + formatTime(until.UnixMilli()) +
 			", in case the restored one lacks something. " +

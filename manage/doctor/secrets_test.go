@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client/admin"
-	"github.com/sealmq/sealmq/internal/backup"
+	"github.com/sealmq/sealmq/internal/schema"
 )
 
 func TestFormerBackupsStayUntilTheyAreReplaced(t *testing.T) {
@@ -42,8 +42,8 @@ func TestRecordedFormerBackupsAreLeftToPrune(t *testing.T) {
 		f := healthy()
 		b := f.Status.Backups
 		b.FormerKept = f.Now.Add(-overdue)
-		b.Restored = b.FormerKept.Add(-backup.FormerKept)
-		b.OldestSecrets = b.Restored.Add(-backup.SecretsLife)
+		b.Restored = b.FormerKept.Add(-schema.FormerBackupsKept)
+		b.OldestSecrets = b.Restored.Add(-schema.FormerBackupsKept)
 		if found := Diagnose(f); ids(found) != want {
 			t.Errorf("%v after the date: %+v", overdue, found)
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/sealmq/sealmq/client/admin"
 	stored "github.com/sealmq/sealmq/internal/backup"
+	"github.com/sealmq/sealmq/internal/schema"
 	"github.com/sealmq/sealmq/internal/sys/textfile"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/tree"
@@ -45,7 +46,7 @@ func (f *finisher) inspectFormer(ctx context.Context) (api.FinishStep, error) {
 		return api.FinishStep{}, err
 	case b.FormerKept.IsZero():
 		return describe(api.StepPlanned, "let prune delete the backups of the signer %s in six days", signer), nil
-	case slices.Contains(b.ToDo, stored.UnfinishedFormer):
+	case slices.Contains(b.ToDo, schema.FormerBackupsTask):
 		s := describe(api.StepSkipped, "the former backups are at another destination, which prune does not reach")
 		s.Next = "delete them when sealmq doctor says so"
 		return s, nil

@@ -329,7 +329,7 @@ var arrows = map[string][]string{
 	"internal/audit":  {"internal/codec"},
 	"internal/backup": {
 		"internal/atrest", "internal/backup/destination", "internal/backup/exactness", "internal/backup/position",
-		"internal/sys/process",
+		"internal/schema", "internal/sys/process",
 	},
 	"internal/backup/destination":        {"internal/sys/durable", "internal/sys/network", "internal/sys/textfile"},
 	"internal/backup/destination/s3test": {}, // only tests import it

@@ -69,7 +69,8 @@ func TestInstallFromAnArchive(t *testing.T) {
 	must(t, unpacked.write(dir, date))
 	block := strings.NewReplacer(" /", ` "$1"/`, "systemd-sysusers", `systemd-sysusers --root="$1"`,
 		"systemd-tmpfiles", `systemd-tmpfiles --root="$1"`,
-		"systemctl enable --now", `systemctl --root="$1" enable`).Replace(readInstallBlock(t, "Install from an archive"))
+		"systemctl enable --now", `systemctl --root="$1" enable`,
+	).Replace(readInstallBlock(t, "Install from an archive"))
 	shell(t, dir, `mkdir -p "$1/usr/bin" "$1/etc/systemd/system"
 		`+block+`
 		cd "$1"

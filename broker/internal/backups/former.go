@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/internal/backup"
+	"github.com/sealmq/sealmq/internal/schema"
 	"github.com/sealmq/sealmq/storage"
 )
 
@@ -43,9 +44,9 @@ func (b *Service) NoteFormer(ctx context.Context, former [32]byte) error {
 }
 
 func addFormerTask(row *storage.Backups) error {
-	if !slices.Contains(row.ToDo, backup.UnfinishedFormer) {
+	if !slices.Contains(row.ToDo, schema.FormerBackupsTask) {
 		others := row.ToDo[:min(len(row.ToDo), backup.MaxUnfinished-1)]
-		row.ToDo = append(slices.Clone(others), backup.UnfinishedFormer)
+		row.ToDo = append(slices.Clone(others), schema.FormerBackupsTask)
 	}
 	return nil
 }
