@@ -61,7 +61,8 @@ var harmless = []string{
 	"node install", "outbox init", "outbox relay", "outbox resend", "outbox retry",
 	"node restart-all", "org adopt", "org init", "org renew", "org upload", "publish", "quota set",
 	"receipt update", "renew", "send", "server", "service add", "service apply", "service export", "service request",
-	"service update", "sidecar", "trust allow-earlier", "trust org add", "unblock", "unpack",
+	"service update", "sidecar", "trust allow-earlier", "trust org add", "trust unsigned", "unblock",
+	"unpack",
 }
 
 var (
@@ -87,10 +88,11 @@ var forDirectories = regexp.MustCompile(`^cmd/internal/cli/(app|hint|credentials
 
 // builtCommands has the dangerous commands that a file returns without any text. Their callers put the warning first.
 var builtCommands = map[string]string{
-	"manage/ops/ops.go":        "sealmq org title 'X' 'X'",
-	"manage/doctor/names.go":   "sealmq org title X 'X'",
-	"manage/renewal/titles.go": "sealmq org withdraw 'X' 'X'",
-	"manage/service/checks.go": "sealmq org sign X X",
+	"manage/ops/ops.go":              "sealmq org title 'X' 'X'",
+	"manage/doctor/names_titles.go":  "sealmq org title X 'X'",
+	"manage/api/unsigned_senders.go": "sealmq org sign X X --earlier",
+	"manage/renewal/titles.go":       "sealmq org withdraw 'X' 'X'",
+	"manage/service/checks.go":       "sealmq org sign X X",
 }
 
 func newQuietRoot() *cobra.Command {

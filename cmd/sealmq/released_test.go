@@ -84,6 +84,7 @@ var unsampledDocuments = []any{
 	api.SignedRequests{Kind: "SignedRequestList"},
 	api.StatementList{Kind: "StatementList"},
 	api.TrustedOrganisations{Kind: "TrustedOrganisationList"},
+	api.UnsignedSenders{Kind: "UnsignedSenderList"},
 	api.StatusWithHistory{Status: api.Status{Kind: "Status"}},
 	clidoc.BenchFeatures{Kind: "BenchFeatures"},
 	clidoc.BenchLayers{Kind: "BenchLayers"},

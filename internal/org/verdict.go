@@ -9,6 +9,10 @@ import (
 // need time to get it.
 const Overlap = 24 * time.Hour
 
+// UnknownSince is the beginning of a name that was signed only for the messages that its key had stored before. Such a
+// name has expired when it is signed, and is never renewed.
+var UnknownSince = time.UnixMilli(1)
+
 // Verdict is what an organisation's statements say about a name with a key.
 type Verdict struct {
 	// Signed is the statement for the key, or for a key that has signed it as its successor. It is nil if there is no

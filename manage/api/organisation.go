@@ -18,6 +18,8 @@ type Organisation struct {
 	EnforcedAt  Time   `json:"enforced_at,omitzero"` // absent until the cluster is migrated, and for a partner
 	// ExternalKey is the name of the key in an HSM or KMS. It is absent for a file, and where the key is not.
 	ExternalKey string `json:"external_key,omitempty"`
+	// Status is what "org init" has found in the cluster.
+	Status *OrganisationStatus `json:"status,omitempty"`
 
 	HasCAs bool `json:"-"` // Enforcement is in certificates, so it says nothing about a partner without CAs.
 }
@@ -38,8 +40,16 @@ func (d Organisation) Render(p *Page) {
 	}
 	if d.EnforcedAt != (Time{}) {
 		p.Line("unsigned names are refused since %s", d.EnforcedAt)
-	} else if d.HasCAs {
+	} else if d.HasCAs && d.Status == nil {
 		p.Line("the migration to signed names is not finished. Continue with: sealmq org init")
+	}
+	if d.Status == nil {
+		return
+	}
+	d.Status.Render(p)
+	if d.Status.Messages > 0 {
+		p.Line("\n%d stored message(s) have senders that only their receivers can see. To list the unsigned keys "+
+			"among them,\nrun this as the owner of each mailbox: sealmq trust unsigned", d.Status.Messages)
 	}
 }
 
@@ -94,6 +104,10 @@ type OrganisationStatus struct {
 	FormerKey  []string       `json:"with_former_key"` // services whose certificates name a replaced key
 
 	MayLag []string `json:"may_have_former_key,omitempty"` // services that are not known to start with the current key
+	// Temporary has the services whose temporary certificates do not name the key.
+	Temporary []string `json:"outdated_temporary,omitempty"`
+	// UnusedGrants has the titles that services would need for mailboxes which they may create, and have not.
+	UnusedGrants []MissingTitle `json:"unused_grants,omitempty"`
 
 	Successors []UnsignedSuccessor `json:"unsigned_successors,omitempty"`
 
@@ -121,18 +135,25 @@ func OrganisationStatusOf(n *doctor.Names, notRenewed []*org.Statement) Organisa
 		Kind: "OrganisationStatus", Services: len(n.Services), Messages: n.Messages, Untitled: []MissingTitle{},
 		Unsigned: append([]string{}, n.Unsigned()...), Unmigrated: append([]string{}, n.Unmigrated()...),
 		EndSoon: StatementsOf(n.EndSoon...).Items, NotRenewed: StatementsOf(notRenewed...).Items,
-		FormerKey: append([]string{}, n.WithFormerKey()...), MayLag: n.MayLag,
+		FormerKey: append([]string{}, n.WithFormerKey()...), MayLag: n.MayLag, Temporary: n.OutdatedTemporary(),
 	}
 	if n.Key != [32]byte{} {
 		d.Key = hex.EncodeToString(n.Key[:])
 	}
 	for _, s := range n.Services {
+		if s.Blocked {
+			d.Services--
+		}
 		if s.UnsignedKey != "" {
 			d.Successors = append(d.Successors, UnsignedSuccessor{s.Name, s.UnsignedKey})
 		}
 	}
 	for _, u := range n.Untitled {
 		d.Untitled = append(d.Untitled, MissingTitle{u.Owner, u.Resource, u.Mailboxes, u.Command(), u.Blocked})
+	}
+	for _, u := range n.UnusedGrants {
+		title := MissingTitle{Owner: u.Owner, Resource: u.Resource, Command: u.Command()}
+		d.UnusedGrants = append(d.UnusedGrants, title)
 	}
 	return d
 }
@@ -167,6 +188,18 @@ func (d OrganisationStatus) Render(p *Page) {
 		} else {
 			p.Line("  %s   # %d mailbox(es)", u.Command, u.Mailboxes)
 		}
+	}
+	if len(d.UnusedGrants) > 0 {
+		p.Line("\nThese may create mailboxes without having a title. Sign those that are to receive there:")
+	}
+	for _, u := range d.UnusedGrants {
+		p.Line("  %s", u.Command)
+	}
+	if len(d.Temporary) > 0 {
+		p.Line("\nThese have temporary certificates that do not name the key. Extend each, or block its service:")
+	}
+	for _, name := range d.Temporary {
+		p.Line("  sealmq renew %s", name)
 	}
 	if len(d.NotRenewed) > 0 {
 		p.Line("\nThese statements are not in the register, so they will expire. Sign those that are right, which " +

@@ -45,8 +45,8 @@ var ErrReplacedBefore = errors.New("the organisation's key has been replaced bef
 // register. What a name's key is, and what it may own, is never taken from the cluster.
 type Organisation struct {
 	Signer org.Signer
-	// Enforced is when the cluster was created, or when its migration to signed names ended. It is zero before that, and
-	// for a partner without CAs.
+	// Enforced is when the cluster was created, or when its migration to signed names ended. It is zero before that,
+	// and for a partner without CAs.
 	Enforced time.Time
 
 	dir     string

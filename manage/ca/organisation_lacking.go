@@ -97,6 +97,12 @@ func (o *Organisation) Withdraw(s *org.Statement) error {
 	return o.Remove(s)
 }
 
+// WasEnded reports whether an operator has withdrawn a subject's title for a resource here, or its name if resource is
+// empty.
+func (o *Organisation) WasEnded(subject, resource string) bool {
+	return !readNote(o.endedFileOf(&org.Statement{Subject: subject, Resource: resource})).IsZero()
+}
+
 // hasWithdrawn reports whether an operator has withdrawn a statement in this directory. known is what the register has
 // in its place, or nil. Recovery kits and earlier versions have no notes, and only know that a name was withdrawn.
 func (o *Organisation) hasWithdrawn(s, known *org.Statement) bool {

@@ -126,12 +126,12 @@ func identityKeyIn(dir, name string) [32]byte {
 // SignLocal signs the unsigned services whose identities are in the same tree as the CAs, and returns their statements.
 func (o *Organisation) SignLocal(certificates *Register) (all []*org.Statement, err error) {
 	for _, c := range certificates.All() {
-		if c.Name.Role != pki.Service || !isRenewable(c) || len(c.Files) == 0 || o.WasWithdrawn(c.Name.ID) {
+		if c.Name.Role != pki.Service || !o.isActive(c) || o.WasWithdrawn(c.Name.ID) {
 			continue
 		}
-		key := identityKeyIn(filepath.Dir(c.Files[0]), c.Name.ID)
+		key := findLocalKey(c)
 		signed, err := o.Name(c.Name.ID)
-		if err == nil && signed == nil && key != [32]byte{} && time.Now().Before(c.Until) {
+		if err == nil && signed == nil && key != [32]byte{} {
 			lifetime, _, _ := c.Lifetime(o.dir)
 			signed, err = o.SignName(c.Name.ID, key, lifetime)
 			all = append(all, signed)

@@ -60,7 +60,7 @@ func (o *Organisation) findKeysBefore(at time.Time, name string) (keys [][32]byt
 		return nil, err
 	}
 	for _, s := range history {
-		if s.Subject == name && s.Since.Before(at) {
+		if s.Subject == name && s.Since.Before(at) && !isForEarlierMail(s) {
 			keys = append(keys, s.Key)
 		}
 	}

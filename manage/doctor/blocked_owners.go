@@ -46,14 +46,17 @@ func noteBlockedOwner(ctx context.Context, c *client.Client, check *client.Mailb
 	}
 }
 
-// markBlockedOwners sets [Untitled.Blocked] for the owners that are removed or blocked.
-func markBlockedOwners(ctx context.Context, c *client.Client, all []Untitled) {
-	var owners []string
-	for _, u := range all {
+// markBlockedOwners sets [Untitled.Blocked] and [Service.Blocked] for the unsigned owners that are removed or blocked.
+func markBlockedOwners(ctx context.Context, c *client.Client, n *Names) {
+	owners := n.Unsigned()
+	for _, u := range n.Untitled {
 		owners = append(owners, u.Owner)
 	}
 	shutOut := findShutOut(ctx, c, owners...)
-	for i := range all {
-		all[i].Blocked = shutOut[all[i].Owner]
+	for i := range n.Untitled {
+		n.Untitled[i].Blocked = shutOut[n.Untitled[i].Owner]
+	}
+	for i := range n.Services {
+		n.Services[i].Blocked = shutOut[n.Services[i].Name]
 	}
 }

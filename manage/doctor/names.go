@@ -5,7 +5,6 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/sealmq/sealmq/client"
@@ -13,7 +12,6 @@ import (
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
-	"github.com/sealmq/sealmq/wire"
 )
 
 // Names says how far the services and mailboxes of a cluster are signed, according to the nodes.
@@ -26,6 +24,8 @@ type Names struct {
 	Statements []*org.Statement // that the organisation has signed, and that have not expired
 	EndSoon    []*org.Statement // those in use that are overdue for renewal
 
+	// UnusedGrants has the titles that services lack for mailboxes which they may create, and have not.
+	UnusedGrants []Untitled
 	// MayLag has the services that are not known to start with Key, if that has replaced another key.
 	MayLag []string
 
@@ -38,6 +38,9 @@ type Service struct {
 	Until    time.Time // when its signed name expires; zero if it has none for the key of its mailboxes
 	Enforces bool      // its newest certificate names an organisation, and the time of the enforcement
 
+	Temporary bool // that certificate is renewed only by name
+	Blocked   bool // it is removed or blocked, so a signature would not help
+
 	// UnsignedKey is the fingerprint of a key of its mailboxes that only succeeds the signed one, or empty.
 	UnsignedKey string
 
@@ -45,17 +48,6 @@ type Service struct {
 	root   [32]byte   // the organisation's key in it
 	keys   [][32]byte // the identity keys of its mailboxes
 }
-
-// Untitled are mailboxes of one owner for which it has no title.
-type Untitled struct {
-	Owner     string
-	Resource  string // of a title that would cover them, taken from a grant if there is one
-	Mailboxes int
-	Blocked   bool // the owner is removed or blocked, so a title would not help
-}
-
-// Command returns the command that signs the title.
-func (u Untitled) Command() string { return "sealmq org title " + u.Owner + " '" + u.Resource + "'" }
 
 // ReadNames compares the services and mailboxes of a cluster with what an organisation has signed. If key is zero, that
 // is the organisation in the newest certificate. The caller needs the admin permission on all mailboxes.
@@ -73,6 +65,7 @@ func ReadNames(ctx context.Context, c *client.Client, key [32]byte) (*Names, err
 		return nil, err
 	}
 	s := newNameSurvey(key, certificates, stored, time.Now())
+	s.addGrantees(grants)
 	for box, err := range c.Mailboxes(ctx, client.MailboxFilter{}) {
 		if err != nil {
 			return nil, err
@@ -88,7 +81,8 @@ func ReadNames(ctx context.Context, c *client.Client, key [32]byte) (*Names, err
 		}
 	}
 	names := s.buildResult()
-	markBlockedOwners(ctx, c, names.Untitled)
+	names.UnusedGrants = s.listUnusedGrants(grants)
+	markBlockedOwners(ctx, c, names)
 	return names, nil
 }
 
@@ -110,7 +104,8 @@ type nameSurvey struct {
 	services map[string]*Service
 	about    map[string][]*org.Statement // by subject; "" has those for patterns
 	used     map[*org.Statement]bool
-	untitled map[Untitled]int
+	owned    []ownedMailbox
+	untitled map[Untitled][]string // the names of the mailboxes
 
 	otherKeys map[string]bool // see findOtherKeys
 }
@@ -120,7 +115,7 @@ type nameSurvey struct {
 func newNameSurvey(key [32]byte, certificates, stored [][]byte, now time.Time) *nameSurvey {
 	s := &nameSurvey{
 		Names: Names{Key: key}, now: now, services: map[string]*Service{}, about: map[string][]*org.Statement{},
-		used: map[*org.Statement]bool{}, untitled: map[Untitled]int{},
+		used: map[*org.Statement]bool{}, untitled: map[Untitled][]string{},
 	}
 	s.Rules = NewestRules(certificates)
 	if s.Rules != nil && key == [32]byte{} {
@@ -134,6 +129,7 @@ func newNameSurvey(key [32]byte, certificates, stored [][]byte, now time.Time) *
 		m, _ := org.MembershipOf(c.X509())
 		if service := s.ensureService(c.Name.ID); c.Issued.After(service.issued) {
 			*service = Service{Name: c.Name.ID, issued: c.Issued}
+			service.Temporary = pki.IsTemporary(c.Until.Sub(c.Issued))
 			if m != nil {
 				service.Enforces, service.root = !m.Enforced.IsZero(), m.Signer.Key
 			}
@@ -173,6 +169,19 @@ func (s *nameSurvey) ensureService(name string) *Service {
 	return s.services[name]
 }
 
+// addGrantees adds the services that only grants name, unless the cluster is migrated. Early versions kept no
+// certificates, so a sender that has not connected since the upgrade is known in no other way.
+func (s *nameSurvey) addGrantees(grants []admin.Grant) {
+	if s.Rules != nil && !s.Rules.Enforced.IsZero() {
+		return
+	}
+	for _, g := range grants {
+		if pki.CheckID(g.Subject) == nil {
+			s.ensureService(g.Subject)
+		}
+	}
+}
+
 // addMailbox counts a mailbox's messages, and records its owner's key and whether a title covers it. The grants suggest
 // the pattern for a missing title.
 func (s *nameSurvey) addMailbox(box *client.Mailbox, grants []admin.Grant) {
@@ -185,19 +194,14 @@ func (s *nameSurvey) addMailbox(box *client.Mailbox, grants []admin.Grant) {
 	if owner := s.ensureService(box.Owner); box.OwnerKey != [32]byte{} && !slices.Contains(owner.keys, box.OwnerKey) {
 		owner.keys = append(owner.keys, box.OwnerKey)
 	}
+	owned := ownedMailbox{box.Name, box.Owner}
+	s.owned = append(s.owned, owned)
 	title := cmp.Or(org.TitleOf(s.about[box.Owner], box.Owner, box.Name), org.TitleOf(s.about[""], box.Owner, box.Name))
 	if title != nil {
 		s.used[title] = true
 		return
 	}
-	missing := Untitled{Owner: box.Owner, Resource: box.Name}
-	for _, g := range grants {
-		creates := slices.Contains(g.Actions, "manage") || slices.Contains(g.Actions, "admin")
-		if creates && wire.Matches(g.Subject, box.Owner) && wire.Covers(g.Resource, box.Owner, box.Name) {
-			missing.Resource = g.Resource
-		}
-	}
-	s.untitled[missing]++
+	s.addUntitled(owned, grants)
 }
 
 // buildResult completes the survey with each service's signed name, the overdue statements and the missing titles.
@@ -216,17 +220,19 @@ func (s *nameSurvey) buildResult() *Names {
 		s.Services = append(s.Services, *s.services[name])
 	}
 	for _, st := range s.Statements {
-		if s.used[st] && st.EndsSoon(s.now) {
+		if s.used[st] && st.EndsSoon(s.now) && s.isRenewed(st) {
 			s.EndSoon = append(s.EndSoon, st)
 		}
 	}
-	for u, n := range s.untitled {
-		s.Untitled = append(s.Untitled, Untitled{Owner: u.Owner, Resource: u.Resource, Mailboxes: n})
-	}
-	slices.SortFunc(s.Untitled, func(a, b Untitled) int {
-		return cmp.Or(strings.Compare(a.Owner, b.Owner), strings.Compare(a.Resource, b.Resource))
-	})
+	s.Untitled = s.listUntitled()
 	return &s.Names
+}
+
+// isRenewed reports whether a routine renewal extends a statement in use. It leaves out the services that have no
+// usable certificate, and the names of temporary ones.
+func (s *nameSurvey) isRenewed(st *org.Statement) bool {
+	service := s.services[st.Subject]
+	return st.ForMany() || !service.issued.IsZero() && (st.Kind == org.Title || !service.Temporary)
 }
 
 // noteUnsignedKey sets s.UnsignedKey if one of the service's mailboxes has another key than the signed one.
@@ -245,19 +251,30 @@ const SettleSuccessor = "first check whether somebody has started a switch or a 
 	"nobody has started one, a thief may have rekeyed, so block the service and replace its keys: sealmq service " +
 	"update FILE --stolen"
 
-// Unsigned returns the names of the services that are not signed.
+// Unsigned returns the names of the services that are not signed, except for blocked ones.
 func (n *Names) Unsigned() []string {
-	return n.filterServiceNames(func(s Service) bool { return s.Until.IsZero() })
+	return n.filterServiceNames(func(s Service) bool { return s.Until.IsZero() && !s.Blocked })
 }
 
-// Unmigrated returns the names of the services whose certificates are from before the migration to signed names.
+// Unmigrated returns the names of the services whose certificates are from before the migration to signed names,
+// and which "sealmq org init" renews.
 func (n *Names) Unmigrated() []string {
-	return n.filterServiceNames(func(s Service) bool { return !s.Enforces && !s.issued.IsZero() })
+	return n.filterServiceNames(func(s Service) bool {
+		return !s.Enforces && !s.issued.IsZero() && (!s.Temporary || n.Key == [32]byte{})
+	})
 }
 
-// WithFormerKey returns the names of the services whose certificates name a key that has been replaced.
+// OutdatedTemporary returns the names of the services whose temporary certificates do not name the organisation's key.
+func (n *Names) OutdatedTemporary() []string {
+	return n.filterServiceNames(func(s Service) bool { return s.Temporary && s.root != n.Key })
+}
+
+// WithFormerKey returns the names of the services whose certificates name a key that has been replaced, except for
+// those of [Names.OutdatedTemporary].
 func (n *Names) WithFormerKey() []string {
-	return n.filterServiceNames(func(s Service) bool { return s.root != [32]byte{} && (n.Replaced || s.root != n.Key) })
+	return n.filterServiceNames(func(s Service) bool {
+		return s.root != [32]byte{} && (n.Replaced || s.root != n.Key && !s.Temporary)
+	})
 }
 
 // FollowReplacement says what to do about certificates that name a replaced key.
@@ -296,6 +313,10 @@ func (d *diagnosis) checkSignedNames(n *Names) {
 	} else if len(n.MayLag) > 0 {
 		d.add(formerOrgKey, "", "%d service(s) may still start with the former key, such as %s", len(n.MayLag),
 			joinList(n.MayLag[:min(len(n.MayLag), named)])).advise(UpdateCredentials)
+	}
+	for _, name := range n.OutdatedTemporary() {
+		d.add(formerOrgKey, name, "the temporary certificate of %s does not name the organisation's present key", name).
+			advise("where the CAs are, extend it: sealmq renew %s. Or end its access: sealmq block %[1]s", name)
 	}
 	if unsigned := n.Unsigned(); len(unsigned) > 0 {
 		d.add(namesUnsigned, "names", "%d service(s) have no signed name, such as %s", len(unsigned),

@@ -25,8 +25,8 @@ func TestNameFindings(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	certificate := func(a *pki.Authority) []byte {
-		leaf, err := a.IssueService("shop", time.Hour)
+	certificateFor := func(a *pki.Authority, lifetime time.Duration) []byte {
+		leaf, err := a.IssueService("shop", lifetime)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -36,6 +36,8 @@ func TestNameFindings(t *testing.T) {
 		}
 		return c.DER()
 	}
+	certificate := func(a *pki.Authority) []byte { return certificateFor(a, pki.LeafLifetime) }
+	temporary := certificateFor(ca.WithUnit((&org.Membership{Signer: signer(own)}).Unit()), time.Hour)
 	member := func(enforced time.Time) []byte {
 		return certificate(ca.WithUnit((&org.Membership{Signer: signer(own), Enforced: enforced}).Unit()))
 	}
@@ -60,6 +62,7 @@ func TestNameFindings(t *testing.T) {
 		{"", "", enforcing, [][]byte{name, title}},
 		{"names_unsigned", "sealmq org init", certificate(ca), nil},
 		{"names_unsigned", "are: sealmq org init", member(time.Time{}), [][]byte{name, title}},
+		{"", "", temporary, [][]byte{signed(own, "shop", "", -29, 1), title}},
 
 		{"names_unsigned", "no signed name, such as shop", enforcing, [][]byte{title}},
 		{"names_unsigned", "no signed name", enforcing, [][]byte{signed(foreign, "shop", "", 0, 365), title}},
@@ -85,5 +88,27 @@ func TestNameFindings(t *testing.T) {
 		if ids(all) != test.want || len(all) > 0 && !strings.Contains(all[0].Evidence+all[0].Next, test.says) {
 			t.Errorf("%d: found %+v, not %q with %q", i, all, test.want, test.says)
 		}
+	}
+}
+
+// A suggested title makes nobody a reader of another service's mailboxes.
+func TestSuggestedTitlesReachNoOtherOwner(t *testing.T) {
+	manage := func(subject, resource string) admin.Grant {
+		return admin.Grant{Subject: subject, Actions: []string{"manage"}, Resource: resource}
+	}
+	grants := []admin.Grant{
+		manage("shop", "shop.>"), manage("lab", ">"), manage("tool", "shop.>"), manage("tool", "tool.>"),
+	}
+	s := newNameSurvey([32]byte{}, nil, nil, time.Now())
+	s.ensureService("tool").issued = time.Now()
+	for name, owner := range map[string]string{"shop.a": "shop", "shop.b": "shop", "x": "lab", "y": "lab"} {
+		s.addMailbox(&client.Mailbox{Name: name, Owner: owner}, grants)
+	}
+	var got []string
+	for _, u := range append(s.buildResult().Untitled, s.listUnusedGrants(grants)...) {
+		got = append(got, u.Owner+" "+u.Resource)
+	}
+	if want := "lab x, lab y, shop shop.>, tool tool.>"; strings.Join(got, ", ") != want {
+		t.Errorf("suggested %q, want %s", got, want)
 	}
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/sealmq/sealmq/manage/tree"
 )
 
-// Create creates the organisation unless the directory has one, signs the services on this machine, and renews all
-// certificates so that they name it. Only a directory that the operator has named may be without CAs.
+// Create creates the organisation unless the directory has one. [Operator.Migrate] puts it into use. Only a directory
+// that the operator has named may be without CAs.
 func (o *Operator) Create(ctx context.Context, dirIsNamed bool) (*ca.Organisation, error) {
 	switch {
 	case ca.HasAuthorities(tree.CADir(o.Dir)):
@@ -34,10 +34,7 @@ func (o *Operator) Create(ctx context.Context, dirIsNamed bool) (*ca.Organisatio
 	if !o.Keys.MatchesOrganisation(found) {
 		return nil, fail.Exists("the organisation already has another key", "to replace it, add --replace")
 	}
-	if err := o.putKeyIntoUse(ctx, found, false); err != nil {
-		return nil, err
-	}
-	return found, o.enforceIfSigned(ctx, found)
+	return found, nil
 }
 
 // createKey creates the organisation, unless the cluster already has one. hasFiles says that only the public file is
@@ -106,7 +103,7 @@ func (o *Operator) putKeyIntoUse(ctx context.Context, found *ca.Organisation, re
 		return err
 	}
 	if ca.HasAuthorities(o.Dir) {
-		o.Say("create a new recovery kit. To see what is left to sign, run: sealmq org status")
+		o.Say("create a new recovery kit")
 		return nil
 	}
 	if replaced {
@@ -115,19 +112,4 @@ func (o *Operator) putKeyIntoUse(ctx context.Context, found *ca.Organisation, re
 	}
 	o.Say("back up %s. Partners trust this key with: sealmq trust org add KEY --names SCOPE", o.Dir)
 	return nil
-}
-
-// enforceIfSigned ends the migration of a cluster once all its services and mailboxes are signed.
-func (o *Operator) enforceIfSigned(ctx context.Context, found *ca.Organisation) error {
-	if !found.Enforced.IsZero() || o.Offline || !ca.HasAuthorities(o.Dir) {
-		return nil
-	}
-	names, err := o.readNames(ctx, found)
-	if err != nil || len(names.Unsigned())+len(names.Untitled) > 0 {
-		return err
-	}
-	if err := found.Enforce(); err != nil {
-		return err
-	}
-	return o.renewAndUpload(ctx, found)
 }

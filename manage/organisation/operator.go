@@ -1,5 +1,5 @@
 // Package organisation does what an operator asks of the organisation that signs names and titles: it creates or
-// replaces the key, signs and withdraws statements, and turns enforcement on. Package ca keeps the files and their
+// replaces the key, signs and withdraws statements, and migrates a cluster. Package ca keeps the files and their
 // rules. This package carries each change to the cluster, and says what is left to do.
 //
 // A statement is saved before it is uploaded, so a failed upload can be repeated. A withdrawal reaches the cluster
@@ -29,9 +29,15 @@ type Operator struct {
 	Warn func(text string)                // is like Say, even if the operator has asked for quiet
 	// WithClient connects to the cluster, and calls do without a time limit.
 	WithClient func(ctx context.Context, do func(context.Context, *client.Client) error) error
-	// Renewal renews the certificates after the key or the enforcement has changed. Operator sets its directory and
-	// its options.
+	// Renewal is the model of each run that renews the certificates. Operator sets the directory and the options.
 	Renewal *renewal.Renewal
+}
+
+// newRenewal returns a renewal for one run in the directory.
+func (o *Operator) newRenewal() *renewal.Renewal {
+	run := *o.Renewal
+	run.CA, run.Offline = o.Dir, o.Offline
+	return &run
 }
 
 // Open returns the organisation in the directory. It is an error if there is none.
@@ -50,6 +56,11 @@ func (o *Operator) Status(ctx context.Context, found *ca.Organisation) (d api.Or
 	if err != nil {
 		return d, err
 	}
+	return o.describeStatus(found, names)
+}
+
+// describeStatus compares the cluster's names with the register. found may be nil.
+func (o *Operator) describeStatus(found *ca.Organisation, names *doctor.Names) (d api.OrganisationStatus, _ error) {
 	var notRenewed []*org.Statement
 	for _, s := range names.Statements {
 		if !found.CanSign() || found.WasWithdrawn(s.Subject) && s.Kind == org.Name {

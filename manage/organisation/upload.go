@@ -61,9 +61,7 @@ func (o *Operator) renewAndUpload(ctx context.Context, found *ca.Organisation) e
 		}
 		return o.uploadRegister(ctx, found, valid)
 	}
-	run := *o.Renewal // A Renewal serves one run.
-	run.CA, run.Offline = o.Dir, o.Offline
-	d, err := provision.Renew(ctx, &run, nil)
+	d, err := provision.Renew(ctx, o.newRenewal(), nil)
 	if d != nil {
 		renewed := slices.DeleteFunc(d.Items, func(c api.CertificateItem) bool { return !c.Renewed })
 		o.Say("renewed %d certificate(s)", len(renewed))
@@ -96,7 +94,8 @@ func (o *Operator) uploadRegister(ctx context.Context, found *ca.Organisation, v
 			return err
 		}
 	}
-	return cmp.Or(o.uploadPast(ctx, found, valid), renewal.ExplainWithdrawn(withdrawn), renewal.ExplainUnfit(unfit))
+	return cmp.Or(o.uploadPast(ctx, found, valid), o.uploadConfirmedKeys(ctx, found),
+		renewal.ExplainWithdrawn(withdrawn), renewal.ExplainUnfit(unfit))
 }
 
 // uploadPast uploads the history, and the statements of the register that are not in valid, as past statements.

@@ -118,7 +118,9 @@ func (j *Job) writeTree(ctx context.Context, o rebuild.RestoreOptions, onePass b
 	}
 	var removed []*org.Statement
 	var waiting int
+	var wasMigrated bool
 	o.Finish = func(got *noderestore.Restored) (err error) {
+		wasMigrated = hasEnforcement(tree.CADir(o.Dir))
 		removed, waiting, err = reconcileRegisters(&o, got)
 		return cmp.Or(err, writeWebKey(tree.CADir(o.Dir), j.held.webKey),
 			durable.Replace(tree.FormerSignerFile(o.Dir), []byte(b.Series.Signer.String()+"\n")))
@@ -135,12 +137,24 @@ func (j *Job) writeTree(ctx context.Context, o rebuild.RestoreOptions, onePass b
 		}
 		return nil, provision.FlagError(err, "out")
 	}
+	if j.NewCA {
+		j.Say("note: the new organisation has signed no sender of the stored messages. sealmq service add --reissue " +
+			"signs the keys in a service's file. To list the others, run as each receiver: sealmq trust unsigned")
+	} else if !wasMigrated {
+		j.Say("note: these CAs are from before signed names. When the cluster is open, run: sealmq org init")
+	}
 	r := j.summarise(o.From, restored)
 	r.Cluster, r.Dropped, r.Unconfirmed = cluster, removed, waiting
 	j.adviseOnInstalling(cluster)
 	j.warnOfMovedListeners(b.Summary.Setup, cluster.Nodes[0].Options.Members)
 	j.warnOfLostAddresses(r.FormerNodes, cluster, restored)
 	return r, nil
+}
+
+// hasEnforcement reports whether the CAs in a directory have an organisation that enforces its names.
+func hasEnforcement(caDir string) bool {
+	signer, _ := ca.OpenOrganisation(caDir) // Reconciling reports a damaged file.
+	return signer != nil && !signer.Enforced.IsZero()
 }
 
 // reconcileRegisters makes the register of a restored tree follow the backup. It returns the statements that it has

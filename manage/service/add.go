@@ -322,6 +322,9 @@ func (a *addition) issueAndGrant(ctx context.Context, keys publicKeys, certifica
 	if err != nil {
 		return err
 	}
+	if err := a.signFormerKeys(ctx); err != nil {
+		return err
+	}
 	a.file.setCertificate(certificate)
 	return a.file.Save()
 }

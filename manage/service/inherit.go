@@ -1,6 +1,7 @@
 package service
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -12,11 +13,10 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/credentials"
-	"github.com/sealmq/sealmq/internal/lineage"
-	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/rekey"
+	"github.com/sealmq/sealmq/manage/renewal"
 )
 
 // origin has the credentials of a service in the cluster that it moves from. They are never changed.
@@ -88,16 +88,23 @@ func (o *origin) mergeState(dir string) error {
 	return file.MergeHost(host)
 }
 
+// signFormerKeys keeps the earlier mail of a rekeyed service open when it returns to a cluster with a new organisation.
+// The cluster knows which of those keys were revoked.
+func (a *addition) signFormerKeys(ctx context.Context) error {
+	if !a.Reissue || a.From != "" || a.organisation == nil {
+		return nil
+	}
+	_, err := renewal.GiveEarlierKeys(ctx, a.Client, a.organisation, ca.ListFormerKeys(a.file.Parts))
+	return err
+}
+
 // adviseOnFormerKeys says how receivers open the mail that a moved service has sent with its former keys. The new
 // organisation does not sign those, because it cannot know which of them were stolen.
 func (a *addition) adviseOnFormerKeys() {
 	_, present, _, _ := envelope.PublicIdentity(a.file.Parts[credentials.Identity])
 	overlapEnds := map[[32]byte]time.Time{}
-	if state, err := rekey.ReadState(a.file.Parts); err == nil { // A passphrase hides the lineage.
-		l, _ := lineage.Verify(state.Present.Lineage(), present)
-		for i, step := range l.Steps {
-			overlapEnds[step.From] = time.Unix(int64(lineage.Replaced(l.Steps[i:]))*60, 0).Add(org.Overlap)
-		}
+	for _, former := range ca.ListFormerKeys(a.file.Parts) {
+		overlapEnds[former.Key] = former.Until
 	}
 	var commands []string
 	for _, part := range slices.Sorted(maps.Keys(a.file.Parts)) {

@@ -85,6 +85,7 @@ func TestKilledReleasesLoseNothing(t *testing.T) {
 				if missing == "" {
 					c.compareReplayedReplicas()
 				}
+				c.migrateUnlessOrganised()
 				c.checkKilledMessages(record)
 				c.checkFloor()
 				if missing != "" {
@@ -115,6 +116,7 @@ func TestRecoverWorksOnKilledReleases(t *testing.T) {
 				c.reseed(lost)
 			}
 			c.start()
+			c.migrateUnlessOrganised()
 			c.checkKilledMessages(record)
 			c.checkBodies()
 			c.checkFloor()

@@ -45,6 +45,7 @@ const (
 // The present build opens what a release has left on disk, with the clock at the same day, and commands give the same
 // answers: every message comes with its body, number and sender, and grants, keys, leases and ids of sends are known.
 // That holds at the level at which the cluster starts, and also after "upgrade finish" if that raises it.
+// Before the commands, a cluster that did not enforce signed names is migrated, and all mail is opened without pins.
 func TestReleasedData(t *testing.T) {
 	binary := buildWithClock(t, "../..", webProgram)
 	for _, answers := range answerFiles(t) {
@@ -60,6 +61,7 @@ func TestReleasedData(t *testing.T) {
 				if finished {
 					c.command("upgrade finish --yes")
 				}
+				c.migrateWithStoredMail()
 				for i, is := range c.ask(commands) {
 					if !includes(is.documents, released[i].documents) {
 						t.Errorf("upgrade finished: %v\nsealmq %s\nanswers  %s\nreleased %s", finished, is.command, is,
@@ -310,21 +312,34 @@ func (c *cluster) command(line string) (documents []any) {
 		c.signIn(name)
 		return nil
 	}
+	line, mayFail := strings.CutPrefix(line, "exit-code ")
+	out, exit, said := c.capture(line)
+	if mayFail {
+		return []any{float64(exit)}
+	}
+	if exit != 0 {
+		c.t.Fatalf("sealmq %s: exit code %d %s", line, exit, said)
+	}
+	return parseDocuments(c.t, out)
+}
+
+// capture runs a command of the program, which may fail, and returns its output, its exit code and its notes.
+func (c *cluster) capture(line string) (out string, exit int, said string) {
 	ctx, cancel := context.WithTimeout(c.t.Context(), readyWithin)
 	defer cancel()
-	line, mayFail := strings.CutPrefix(line, "exit-code ")
 	command := c.prepareCommand(ctx, line)
-	var stderr strings.Builder
-	command.Stderr = &stderr
-	out, err := command.Output()
-	if mayFail {
-		return []any{float64(command.ProcessState.ExitCode())}
+	var stdout, stderr strings.Builder
+	command.Stdout, command.Stderr = &stdout, &stderr
+	if err := command.Run(); err != nil {
+		fmt.Fprintf(&stderr, "(%v)", err)
 	}
-	if err != nil {
-		c.t.Fatalf("sealmq %s: %v %s", line, err, &stderr)
-	}
-	for line := range strings.Lines(string(out)) {
-		documents = append(documents, document(c.t, line))
+	return stdout.String(), command.ProcessState.ExitCode(), stderr.String()
+}
+
+func parseDocuments(t *testing.T, out string) (documents []any) {
+	t.Helper()
+	for line := range strings.Lines(out) {
+		documents = append(documents, document(t, line))
 	}
 	return documents
 }

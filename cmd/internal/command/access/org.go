@@ -1,6 +1,7 @@
 package access
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -29,10 +30,15 @@ may own (a title). It is stored beside the certificate authorities (CAs), never 
 Clients refuse every sender and owner that is not signed, so a node cannot put its own key
 in the place of a service's.`
 
-const orgInitHelp = `Creates the organisation's key for a cluster that has none. It signs the services whose
-identities are on this machine, and renews the certificates of all services so that they
-name the key. Nothing is refused yet. "sealmq org status" then lists what is left to sign.
-It is safe to run the command again.
+const orgInitHelp = `Brings a cluster from an earlier version to signed names. Run it where the CAs are, after
+you have upgraded the nodes and before you upgrade the clients. It creates the
+organisation's key unless there is one, signs the services on this machine, and renews all
+certificates so that they name the key. The keys of blocked, retired and rekeyed services
+on this machine are signed only for their stored messages.
+
+It lists a command for each name and title that is left, and exits with 9 until each is
+signed or given up with "sealmq block". Run it again until it exits with 0. Only receivers
+can list the unsigned keys of stored messages: see "sealmq trust unsigned".
 
 A partner that has no CAs creates its own organisation with --ca DIR, where DIR is new.
 
@@ -109,7 +115,8 @@ func (o *orgCommand) lifetimeFlag(c *cobra.Command) *cobra.Command {
 func (o *orgCommand) init() *cobra.Command {
 	var replace, lost, again bool
 	c := &cobra.Command{
-		Use: "init", Short: "Create or replace the organisation's key", Long: orgInitHelp, Args: cobra.NoArgs,
+		Use: "init", Short: "Migrate a cluster to signed names, or replace the organisation's key",
+		Long: orgInitHelp, Args: cobra.NoArgs,
 	}
 	c.RunE = func(cmd *cobra.Command, _ []string) (err error) {
 		named := o.operator.Dir != ""
@@ -130,13 +137,27 @@ func (o *orgCommand) init() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return o.Out.Document(o.describe(found))
+		if replace {
+			return o.Out.Document(o.describe(found))
+		}
+		return o.migrate(cmd.Context(), found)
 	}
 	c.Flags().BoolVar(&replace, "replace", false, "replace the organisation's key")
 	c.Flags().BoolVar(&lost, "lost", false, "with --replace: the old key is lost, and cannot sign the new one")
 	c.Flags().BoolVar(&again, "again", false, "with --replace: all clients have followed the last replacement")
 	cli.AddSuccessorKeyFlags(c, &o.operator.Keys, "NAME-org")
 	return o.offlineFlag(c)
+}
+
+// migrate prints what is left to sign, also if that makes the command fail.
+func (o *orgCommand) migrate(ctx context.Context, found *ca.Organisation) error {
+	status, err := o.operator.Migrate(ctx, found)
+	if status == nil && err != nil {
+		return err
+	}
+	d := o.describe(found)
+	d.Status = status
+	return cmp.Or(o.Out.Document(d), err)
 }
 
 func (o *orgCommand) describe(found *ca.Organisation) api.Organisation {
@@ -207,9 +228,14 @@ func (o *orgCommand) sign() *cobra.Command {
 from the service's own host, with "sealmq id show --key", and never through the cluster.
 
 You need this command only for a service that was created before the organisation, or
-that was rekeyed on another host.`,
+that was rekeyed on another host.
+
+With --earlier, the key counts only for the messages that are stored already, and replaces
+no other. Use it for a key that "sealmq trust unsigned" lists, once you know that it is
+right. An erased name and a revoked key are refused.`,
 	}
 	routine := c.Flags().Bool("routine", false, "do not revoke the former key because of an earlier block")
+	earlier := c.Flags().Bool("earlier", false, "sign the key only for the messages that are stored already")
 	return o.with(o.lifetimeFlag(c), func(ctx context.Context, found *ca.Organisation, args []string) error {
 		key, err := parseIdentityKey(args[1])
 		if err != nil {
@@ -218,7 +244,15 @@ that was rekeyed on another host.`,
 		if err := pki.CheckID(args[0]); err != nil {
 			return fail.Usage("service name: %v", err)
 		}
-		s, err := o.operator.SignName(ctx, found, args[0], key, time.Duration(o.life), *routine)
+		var s *org.Statement
+		switch {
+		case !*earlier:
+			s, err = o.operator.SignName(ctx, found, args[0], key, time.Duration(o.life), *routine)
+		case *routine || o.life != 0:
+			err = fail.Usage("--earlier replaces no key and ends now, so it takes neither --routine nor --lifetime")
+		default:
+			s, err = o.operator.SignEarlier(ctx, found, args[0], key)
+		}
 		if err != nil {
 			return err
 		}

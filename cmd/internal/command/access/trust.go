@@ -82,7 +82,7 @@ func NewTrustCommand(a *cli.App) *cobra.Command {
 		t.verb("ls", "List the trusted keys", "", cobra.NoArgs, t.list),
 		t.verb("show NAME", "Show the trusted key of a service, and a new one that was refused", "",
 			cobra.ExactArgs(1), t.show),
-		add, allow, newTrustOrg(a),
+		add, allow, newTrustOrg(a), newTrustUnsigned(a),
 		t.verb("accept NAME [FINGERPRINT]", "Trust the new key of a service", trustAcceptHelp,
 			cobra.RangeArgs(1, 2), t.accept),
 		t.verb("block NAME", "Distrust all keys of a service until you accept one", "", cobra.ExactArgs(1), t.block),

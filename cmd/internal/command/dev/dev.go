@@ -46,10 +46,10 @@ check permissions and encrypt all data. The cluster has three identities:
 Add your own services with "sealmq service add", as on a production cluster. Each gets only
 the permissions that you name, so a missing one shows here first.
 
-All data is stored in one directory and survives a restart. Delete the directory to start
-over. If you have no context yet, ~/.config/sealmq/context.toml is linked to this cluster,
-so that other commands find it. The cluster is reachable only from this machine. Press
-Ctrl-C to stop it.
+All data is stored in one directory and survives a restart, which also renews certificates
+and signed names. Delete the directory to start over. If you have no context yet,
+~/.config/sealmq/context.toml is linked to this cluster, so that other commands find it.
+The cluster is reachable only from this machine. Press Ctrl-C to stop it.
 
 With --sidecar, the process also serves the HTTP API and the SQS API as the identity you,
 and prints commands for curl and Python. See "sealmq sidecar --help".
@@ -139,7 +139,7 @@ func (d *dev) serve(ctx context.Context, stop func()) error {
 	linked := d.link()
 	logs := filepath.Join(d.dir, "nodes", "*", "log")
 	starting, started := d.watchStart(ctx, logs)
-	home, err := provision.StartCluster(starting, cluster, "dev", devServices)
+	home, err := d.start(starting, cluster, fresh)
 	if failure := started(); failure != nil {
 		return failure
 	}
@@ -191,6 +191,16 @@ func (d *dev) serve(ctx context.Context, stop func()) error {
 	limited, cancel := context.WithTimeout(context.WithoutCancel(ctx), node.StopWithin)
 	defer cancel()
 	return cluster.Stop(limited)
+}
+
+// start starts the nodes, and creates what the services lack.
+func (d *dev) start(ctx context.Context, cluster *local.Cluster, fresh bool) (*provision.RunningCluster, error) {
+	if !fresh {
+		if err := d.keepUp(ctx, cluster); err != nil {
+			return nil, err
+		}
+	}
+	return provision.StartCluster(ctx, cluster, "dev", devServices)
 }
 
 // cluster creates a cluster in d.dir, or opens the one that is already there.
