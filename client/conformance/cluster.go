@@ -52,7 +52,7 @@ func (c *cluster) startForCases(ctx context.Context, untitled bool) error {
 		return c.start(ctx, commands...)
 	}
 	for _, name := range []string{sender, receiver} {
-		commands = append(commands, "org title "+name+" >", "id pack "+name+" --out "+name+".creds")
+		commands = append(commands, "org title "+name+" > --yes", "id pack "+name+" --out "+name+".creds")
 	}
 	return c.start(ctx, commands...)
 }

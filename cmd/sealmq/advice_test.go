@@ -37,7 +37,8 @@ var dangers = map[string]string{
 	"outbox accept": `accept the loss|is intended`, "outbox retry --accept-owner": `may read`,
 
 	"org withdraw": deletes + `|\bend\b`, "block": `\bend\b|shut out`, "renew --retire": `\b(end|stop|expire)\b`,
-	"upgrade finish": `roll(ed)? ?back`, "recover": `\blose\b`,
+	"authority finish": `stop trusting`,
+	"upgrade finish":   `roll(ed)? ?back`, "recover": `\blose\b`,
 
 	"reseed": replaces, "id new --replace": replaces, "id rekey": replaces, "org init --replace": replaces,
 	"org sign": replaces, "trust accept": replaces, "trust add": replaces, "renew --new-keys": replaces,
@@ -92,7 +93,8 @@ var builtCommands = map[string]string{
 	"manage/doctor/names_titles.go":  "sealmq org title X 'X'",
 	"manage/api/unsigned_senders.go": "sealmq org sign X X --earlier",
 	"manage/renewal/titles.go":       "sealmq org withdraw 'X' 'X'",
-	"manage/service/checks.go":       "sealmq org sign X X",
+	"manage/identity/unsigned.go":    "sealmq org sign X X",
+	"manage/identity/successor.go":   "sealmq org sign X X",
 }
 
 func newQuietRoot() *cobra.Command {

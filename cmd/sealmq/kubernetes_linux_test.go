@@ -116,7 +116,7 @@ func TestKubernetesDayTwo(t *testing.T) {
 	p.shell("cp bundles/n1.bundle mounted.bundle")
 	p.startNode()
 	p.Says("ready n1")
-	p.shell("sealmq --context context.toml --timeout 5m grant add a send b")
+	p.shell("sealmq --context context.toml --timeout 5m grant add a send b --yes")
 
 	// The data is sound, and the operator wants the node to stay down.
 	p.printed("-c sealmq -- touch hold")

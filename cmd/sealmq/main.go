@@ -55,7 +55,7 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	cli.UseDurationParser(root)
 	root.SetArgs(args)
 	command, err := root.ExecuteContextC(ctx)
-	if err == nil {
+	if err = a.Conclude(err); err == nil {
 		return fail.ExitOK
 	}
 	p := fail.Explain(err)

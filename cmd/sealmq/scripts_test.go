@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
@@ -48,7 +49,7 @@ func TestScripts(t *testing.T) {
 		Cmds: clitest.Commands{
 			"lasts": lasts, "aged": aged, "ended": endedCertificate,
 			"weaken": weaken, "rewrite": rewrite, "hosts": certificateHosts,
-			"unmarked": unmarked, "follow": follow, "scrapes": scrapes, "agedtitle": agedTitle,
+			"unmarked": unmarked, "follow": follow, "scrapes": scrapes, "agedstatement": agedStatement,
 		},
 	})
 }
@@ -88,27 +89,28 @@ func aged(ts *testscript.TestScript, neg bool, args []string) {
 	})
 }
 
-// agedtitle DAYS DIRECTORY PATTERN: signs the titles for a pattern again as they would be had they been given that many
-// days earlier.
-func agedTitle(ts *testscript.TestScript, neg bool, args []string) {
+// agedstatement DAYS DIRECTORY TEXT: signs the titles for a pattern, or a signed name, again as they would be had they
+// been given that many days earlier.
+func agedStatement(ts *testscript.TestScript, neg bool, args []string) {
 	days, err := strconv.Atoi(args[0])
 	ts.Check(err)
 	key, err := pki.ReadSigningKey(ts.MkAbs(args[1] + "/org.key"))
 	ts.Check(err)
-	paths, err := filepath.Glob(ts.MkAbs(args[1] + "/signed/titles/*.pem"))
+	paths, err := filepath.Glob(ts.MkAbs(args[1] + "/signed/[nt]*/*.pem"))
 	ts.Check(err)
 	for _, path := range paths {
 		block, _ := pem.Decode([]byte(ts.ReadFile(path)))
-		title, err := org.Parse(block.Bytes)
+		s, err := org.Parse(block.Bytes)
 		ts.Check(err)
-		if title.Resource != args[2] {
+		if cmp.Or(s.Resource, s.Subject) != args[2] {
 			continue
 		}
-		for _, at := range []*time.Time{&title.Since, &title.Issued, &title.Until} {
-			*at = at.AddDate(0, 0, -days)
+		s.Issued, s.Until = s.Issued.AddDate(0, 0, -days), s.Until.AddDate(0, 0, -days)
+		if s.Kind == org.Title { // A name would yield to the later one in its certificate.
+			s.Since = s.Since.AddDate(0, 0, -days)
 		}
-		ts.Check(title.Sign(key))
-		block.Bytes = title.Marshal()
+		ts.Check(s.Sign(key))
+		block.Bytes = s.Marshal()
 		ts.Check(os.WriteFile(path, pem.EncodeToMemory(block), 0o600))
 	}
 }

@@ -48,6 +48,8 @@ type step struct {
 	perform  func(context.Context) error // nil if only another command can do it
 }
 
+func (s *step) isPendingTitle() bool { return s.What == "title" && s.State == api.AccessPending }
+
 // Compare returns the steps that make the cluster match a file. It changes nothing.
 func (c Cluster) Compare(ctx context.Context, f *File, mode Mode) (*Plan, error) {
 	s, err := c.readState(ctx, mode == Check)
@@ -72,7 +74,6 @@ func (c Cluster) buildPlan(f *File, s *state, mode Mode) *Plan {
 		}
 	}
 	p.makeRoomForTitles()
-	p.warnOfOverlaps()
 	for _, name := range s.listUncovered(f.subjects) {
 		p.warn("%s is not in the file, but can connect and use the %d mailbox(es) that it owns. This blocks it, and "+
 			"removes its grants and titles: sealmq service rm %[1]s", name, s.services[name].mailboxes)
@@ -232,10 +233,9 @@ func (p *Plan) makeRoomForTitles() {
 		counts[title.asTitle().Shelf()]++
 		present[title] = true
 	}
-	isPendingTitle := func(s *step) bool { return s.What == "title" && s.State == api.AccessPending }
 	for _, s := range p.steps {
 		title := Scope{s.Subject, s.Resource}
-		if !isPendingTitle(s) || s.removes {
+		if !s.isPendingTitle() || s.removes {
 			continue
 		}
 		growing[title.asTitle().Shelf()] = true
@@ -246,7 +246,7 @@ func (p *Plan) makeRoomForTitles() {
 	var first, rest []*step
 	for _, s := range p.steps {
 		shelf := Scope{s.Subject, s.Resource}.asTitle().Shelf()
-		if isPendingTitle(s) && s.removes && growing[shelf] && counts[shelf] > org.MaxTitles(shelf) {
+		if s.isPendingTitle() && s.removes && growing[shelf] && counts[shelf] > org.MaxTitles(shelf) {
 			counts[shelf]--
 			first = append(first, s)
 		} else {
@@ -260,26 +260,6 @@ func (p *Plan) makeRoomForTitles() {
 			p.warn("%v", p.noRoom)
 		}
 	}
-}
-
-// warnOfOverlaps adds the overlaps between new owners and those that are kept although the file lacks them.
-func (p *Plan) warnOfOverlaps() {
-	owners, inFile, inCluster := p.file.listOwners(), map[Scope]bool{}, map[Scope]bool{}
-	for _, owner := range owners {
-		inFile[owner] = true
-	}
-	for _, owner := range p.state.listOwners() {
-		inCluster[owner] = true
-		if p.mode == Add && !inFile[owner] {
-			owners = append(owners, owner)
-		}
-	}
-	if len(owners) == len(inFile) {
-		return
-	}
-	p.Warnings = append(p.Warnings, p.state.describeOverlaps(owners, func(a, b Scope) bool {
-		return (!inCluster[a] || !inCluster[b]) && (!inFile[a] || !inFile[b])
-	})...)
 }
 
 // CheckSigning returns an error if this machine cannot sign all that the plan needs.

@@ -2,6 +2,7 @@ package access
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -12,7 +13,6 @@ import (
 	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/ops"
-	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -24,17 +24,19 @@ type Proposal struct {
 	Subject     string
 	Creates     bool     // the command creates the service, so its name may be unknown
 	Owns, Sends []string // patterns of mailboxes
+	Undo        string   // says how to take the change back, if the subject is mistyped
 }
 
 // Review is what the user should know about a [Proposal].
 type Review struct {
 	Warnings []string
+	Unknown  error // an [ops.UnknownName] if no service has the subject's name
 	// Kept has a sentence for each grant of a service that a repeated creation does not name.
 	Kept []string
 }
 
 // Review looks for likely mistakes in a proposal. It goes by whatever it can read, and verifies nothing, because it
-// only warns. Without a client, it reads only the files on this machine.
+// refuses nothing. Without a client, it reads only the files on this machine.
 func (c Cluster) Review(ctx context.Context, p Proposal) (r Review) {
 	if checkSubject(p.Subject) != nil {
 		return r
@@ -44,17 +46,10 @@ func (c Cluster) Review(ctx context.Context, p Proposal) (r Review) {
 	v := c.surveyAccess(ctx)
 	if !p.Creates && !isPattern(p.Subject) {
 		if names, complete := c.listNames(ctx, v, p.Subject); complete && !slices.Contains(names, p.Subject) {
-			r.Warnings = []string{describeUnknown(p.Subject, ops.NearPrincipals(p.Subject, names))}
+			r.Unknown = ops.NewUnknownName(describeUnknown(p.Subject, ops.NearPrincipals(p.Subject, names)), p.Undo)
 		}
 	}
-	development := tree.IsDevelopment(c.CA)
-	owners := slices.DeleteFunc(v.listOwners(), func(owner Scope) bool { return owner.isDeveloper(development) })
-	for _, scope := range p.listScopes(p.Owns) {
-		if i := slices.IndexFunc(owners, func(o Scope) bool { return o.asTitle().Rivals(scope.asTitle()) }); i >= 0 {
-			r.Warnings = append(r.Warnings, describeOverlap(scope, owners[i]))
-		}
-	}
-	owners = append(v.listOwners(), p.listScopes(p.Owns)...)
+	owners := append(v.listOwners(), p.listScopes(p.Owns)...)
 	for _, scope := range p.listScopes(p.Sends) {
 		if v.seesAll && !hasOwner(owners, scope.Resource) {
 			r.Warnings = append(r.Warnings, describeUnowned(scope, fail.Nearest(scope.Resource, listResources(owners))))
@@ -117,7 +112,7 @@ func (c Cluster) surveyAccess(ctx context.Context) *survey {
 }
 
 // listNames returns the known principals, and stops looking when it has found one name. complete is false if neither
-// the cluster nor the organisation could be asked.
+// the cluster nor the organisation may be asked, or if the cluster has not answered.
 func (c Cluster) listNames(ctx context.Context, v *survey, wanted string) (names []string, complete bool) {
 	names = slices.Clone(v.signedNames)
 	if !slices.Contains(names, wanted) {
@@ -130,7 +125,7 @@ func (c Cluster) listNames(ctx context.Context, v *survey, wanted string) (names
 	}
 	known, err := admin.New(c.Client).Principals(ctx, "")
 	if err != nil {
-		return names, v.hasKey
+		return names, v.hasKey && errors.Is(err, client.CodePermissionDenied)
 	}
 	for name, p := range known.ByName {
 		if len(p.Certificates) > 0 || p.Mailboxes > 0 {

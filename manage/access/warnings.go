@@ -2,6 +2,7 @@ package access
 
 import (
 	"fmt"
+	"iter"
 	"maps"
 	"slices"
 
@@ -34,7 +35,7 @@ func (s *suggester) findNearest(typed string, known []string) []string {
 // listWarnings returns the likely mistakes in a file.
 func (s *state) listWarnings(f *File) (all []string) {
 	owners := f.listOwners()
-	all = s.describeOverlaps(owners, func(_, _ Scope) bool { return true })
+	all = s.describeOverlaps(f.listTitles())
 	names, owned, similar := slices.Sorted(maps.Keys(s.services)), listResources(owners), new(suggester)
 	for _, subject := range slices.Sorted(maps.Keys(f.subjects)) {
 		if found := s.services[subject]; found == nil && !isPattern(subject) {
@@ -57,18 +58,28 @@ func (s *state) listWarnings(f *File) (all []string) {
 	return all
 }
 
-// describeOverlaps returns a warning for each selected pair of different owners that may own the same mailbox.
-func (s *state) describeOverlaps(owners []Scope, selects func(a, b Scope) bool) (all []string) {
+// allOverlaps yields the pairs of titles that let different services own the same mailbox, some in both orders.
+func (s *state) allOverlaps(scopes []Scope) iter.Seq2[Scope, Scope] {
 	var titles []*org.Statement
-	for _, owner := range owners {
-		if !owner.isDeveloper(s.development) {
-			titles = append(titles, owner.asTitle())
+	for _, scope := range scopes {
+		if !scope.isDeveloper(s.development) {
+			titles = append(titles, scope.asTitle())
 		}
 	}
+	return func(yield func(wider, other Scope) bool) {
+		for wider, other := range org.AllRivals(titles) {
+			if !yield(scopeOf(wider), scopeOf(other)) {
+				return
+			}
+		}
+	}
+}
+
+// describeOverlaps returns a warning for each pair of titles that overlap.
+func (s *state) describeOverlaps(titles []Scope) (all []string) {
 	seen := map[[2]Scope]bool{}
-	for wider, other := range org.AllRivals(titles) {
-		a, b := scopeOf(wider), scopeOf(other)
-		if seen[[2]Scope{b, a}] || !selects(a, b) {
+	for a, b := range s.allOverlaps(titles) {
+		if seen[[2]Scope{b, a}] {
 			continue
 		}
 		if len(all) == mostOverlaps {
@@ -114,7 +125,7 @@ func hasOwner(owners []Scope, resource string) bool {
 	})
 }
 
-// describeOverlap returns the warning that two services may own the same mailboxes.
+// describeOverlap says that two services may own the same mailboxes.
 func describeOverlap(own, other Scope) string {
 	return fmt.Sprintf("the ownership of %s for %s overlaps that of %s for %s. Either can create such a mailbox, and "+
 		"then read its new messages", own.Subject, own.Resource, other.Subject, other.Resource)

@@ -25,11 +25,15 @@ func (o *Organisation) issueStatement(s *org.Statement, lifetime time.Duration) 
 }
 
 // draftStatement dates a statement from now, and signs it. A lifetime of 0 keeps that of a registered statement that
-// says the same, and is otherwise a year.
+// says the same, and is otherwise a year. A key that has a successor keeps its dates.
 func (o *Organisation) draftStatement(s *org.Statement, lifetime time.Duration) error {
 	before, err := o.Registered(s)
 	if err != nil {
 		return err
+	}
+	if before != nil && before.SaysSame(s) && o.FindSuccessor(before) != "" {
+		s.Since, s.Issued, s.Until = before.Since, before.Issued, before.Until
+		return o.signStatement(s)
 	}
 	s.Issued = time.Now()
 	if before != nil && !s.Issued.After(before.Issued.Add(time.Millisecond)) { // The later statement must win.
@@ -49,8 +53,11 @@ func (o *Organisation) draftStatement(s *org.Statement, lifetime time.Duration) 
 	return o.signStatement(s)
 }
 
-// SignName signs that a name has a key, in place of any other key.
+// SignName signs that a name has a key, in place of any other key, including a successor of this one.
 func (o *Organisation) SignName(name string, key [32]byte, lifetime time.Duration) (*org.Statement, error) {
+	if err := o.forgetSuccessor(name, key); err != nil {
+		return nil, err
+	}
 	s, err := o.draftName(name, key, lifetime)
 	if err != nil {
 		return nil, err
@@ -213,7 +220,7 @@ func (o *Organisation) Renew(certificates *Register) (valid []*org.Statement, re
 		if len(known) > 0 && !slices.ContainsFunc(known, isRenewable) {
 			continue // Its metadata may have been erased.
 		}
-		if o.CanSign() && s.Due(time.Now()) && (s.Kind == org.Title || len(known) == 0 ||
+		if o.CanSign() && s.Due(time.Now()) && o.FindSuccessor(s) == "" && (s.Kind == org.Title || len(known) == 0 ||
 			slices.ContainsFunc(known, o.isInUse)) {
 			if s, err = o.issueStatement(s, 0); err != nil {
 				return nil, renewed, err

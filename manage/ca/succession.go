@@ -20,9 +20,25 @@ func AddAuthorities(ca string) error { return KeyChoice{}.AddAuthorities(ca) }
 
 // AddAuthorities creates a successor for each CA in a directory, and makes the nodes of its tree trust the successors.
 func (c KeyChoice) AddAuthorities(ca string) error {
-	return runSuccessionStep(ca, c.addSuccessors,
-		func(all []pki.AuthorityInfo) (bool, string) { return len(all) == 1, "" },
-		"the CAs already have successors")
+	return runSuccessionStep(ca, c.addSuccessors, func(all []pki.AuthorityInfo) (bool, string) {
+		i := slices.IndexFunc(all, isPendingSuccessor)
+		switch {
+		case i < 0 && len(all) > 1:
+			return false, "still has the CA from before the last rotation; first stop trusting that: " +
+				"sealmq authority finish"
+		case i >= 0 && !c.allowsSuccessor(all[i]):
+			return false, "already has a successor with another key"
+		}
+		return i < 0, ""
+	})
+}
+
+// allowsSuccessor reports whether an existing successor has its key where the choice puts it.
+func (c KeyChoice) allowsSuccessor(a pki.AuthorityInfo) bool {
+	if c.External != "" {
+		return a.ExternalKey == c.External+"-"+string(a.Kind)
+	}
+	return a.ExternalKey == "" || !c.Files
 }
 
 // addSuccessors creates the successors of some CAs. It saves none before all are signed.
@@ -70,7 +86,7 @@ func SwitchAuthorities(ca string) error {
 			return false, "has no successor yet; first run: sealmq authority new"
 		}
 		return slices.ContainsFunc(all, isPendingSuccessor), ""
-	}, "the successors are already the signing CAs")
+	})
 }
 
 // RetireAuthorities removes the previous CAs from the trusted certificates.
@@ -80,7 +96,7 @@ func RetireAuthorities(ca string) error {
 			return false, "has a successor that does not sign yet; first run: sealmq authority switch"
 		}
 		return len(all) > 1, ""
-	}, "there are no old CAs")
+	})
 }
 
 // isPendingSuccessor reports whether a CA is a successor that does not sign yet.
@@ -135,9 +151,9 @@ func forEachKind(change func(caDir string, kind pki.Kind) error) successionStep 
 
 // runSuccessionStep runs one step of a CA rotation for each kind of CA that still needs it, and then copies the trusted
 // certificates to the tree's nodes. needs gets the CAs of one kind. If it returns a reason, the step is refused for all
-// kinds. If no kind needs the step, the result is an error with the text done.
+// kinds. A step that no kind needs is done, and succeeds.
 func runSuccessionStep(caDir string, step successionStep,
-	needs func([]pki.AuthorityInfo) (needs bool, why string), done string) error {
+	needs func([]pki.AuthorityInfo) (needs bool, why string)) error {
 	var todo []pki.Kind
 	for _, kind := range Kinds {
 		all, err := pki.AuthoritiesIn(caDir, kind)
@@ -161,9 +177,6 @@ func runSuccessionStep(caDir string, step successionStep,
 		if err := distributeTrustedCAs(caDir, kind); err != nil {
 			return err
 		}
-	}
-	if len(todo) == 0 {
-		return &pki.FileError{Path: caDir, Reason: done}
 	}
 	return nil
 }

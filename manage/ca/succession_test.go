@@ -25,13 +25,17 @@ func issueService(dir, name string) *Certificate {
 	return OpenRegister(tree.CADir(dir)).Of(name)[0]
 }
 
-func TestSuccessionRefusesStepsOutOfOrder(t *testing.T) {
+func TestSuccessionRepeatsAStepAndRefusesOthersOutOfOrder(t *testing.T) {
 	_, caDir := newTree(t)
 	steps := []func(string) error{AddAuthorities, SwitchAuthorities, RetireAuthorities}
 	for due, step := range steps {
 		for other, early := range steps {
-			if other != due && !errors.As(early(caDir), new(*pki.FileError)) {
-				t.Fatalf("step %d was not refused while step %d was due", other, due)
+			if other == due {
+				continue
+			}
+			isRepeat := (other+1)%len(steps) == due
+			if err := early(caDir); isRepeat && err != nil || !isRepeat && !errors.As(err, new(*pki.FileError)) {
+				t.Fatalf("step %d returned %v while step %d was due", other, err, due)
 			}
 		}
 		if err := step(caDir); err != nil {

@@ -28,7 +28,8 @@ func (d *diagnosis) checkRecentBlocks() {
 		if at := n.Info.ScrapedMillis; d.Now.Sub(time.UnixMilli(at)) < scrapeNews {
 			d.add(scraperIsOperator, n.Node, "the metrics were read with an operator's certificate at %s",
 				formatTime(at)).
-				advise("give Prometheus a certificate that can only read metrics: sealmq id new prometheus --monitor")
+				advise("this ends 10 minutes after Prometheus has switched to a certificate that can only read " +
+					"metrics. To create one: sealmq id new prometheus --monitor")
 		}
 	}
 }

@@ -336,7 +336,9 @@ func (d *diagnosis) checkSignedNames(n *Names) {
 	if first, second := org.FindRivals(n.Statements); first != nil {
 		d.add(titlesOverlap, "", "the title of %s for %s overlaps that of %s for %s, so a node can choose the reader",
 			first.Subject, first.Resource, second.Subject, second.Resource).
-			advise("give each service patterns of its own; sealmq org ls lists the titles")
+			advise("unless they are meant to share these mailboxes, remove the wrong title: sealmq org withdraw '%s' "+
+				"'%s', or sealmq org withdraw '%s' '%s'", first.Subject, first.Resource, second.Subject,
+				second.Resource)
 	}
 	if len(n.EndSoon) > 0 {
 		first := slices.MinFunc(n.EndSoon, func(a, b *org.Statement) int { return a.Until.Compare(b.Until) })

@@ -150,7 +150,7 @@ func (d *diagnosis) checkVersions() {
 	} else if slices.ContainsFunc(d.Status.Groups, isBehind) {
 		d.add(upgradeUnfinished, "", "all nodes support feature level %d, but it is not active yet, so each node can "+
 			"still be rolled back", oldest).
-			advise("once you no longer need a rollback, and before the next upgrade: sealmq upgrade finish")
+			advise("once you no longer need a rollback, and before the next upgrade: sealmq upgrade finish --yes")
 	}
 }
 

@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -27,11 +28,13 @@ func (d *diagnosis) findOverlappingOwners(s *Security) {
 	for _, title := range owners {
 		titled[scope{title.Subject, title.Resource}] = true
 	}
+	grantOf := map[*org.Statement]string{}
 	for _, g := range s.Grants {
 		actions, _ := wire.ParseActions(strings.Join(g.Actions, ","))
 		if at := (scope{g.Subject, g.Resource}); org.CreatesMailboxes(actions) && !titled[at] && !listed[at] {
 			listed[at] = true
-			owners = append(owners, &org.Statement{Kind: org.Title, Subject: g.Subject, Resource: g.Resource})
+			untitled := &org.Statement{Kind: org.Title, Subject: g.Subject, Resource: g.Resource}
+			owners, grantOf[untitled] = append(owners, untitled), g.ID.String()
 		}
 	}
 	reported := map[[2]*org.Statement]bool{}
@@ -42,7 +45,8 @@ func (d *diagnosis) findOverlappingOwners(s *Security) {
 		}
 		d.add(ownersOverlap, b.Subject, "%s may own %s, and %s may own %s, so either can create such a mailbox",
 			b.Subject, b.Resource, a.Subject, a.Resource).
-			advise("give each service patterns of its own; sealmq service ls lists them")
+			advise("unless one service is meant to manage the other's mailboxes, remove the grant without a title: "+
+				"sealmq grant rm %s", cmp.Or(grantOf[b], grantOf[a]))
 		reported[[2]*org.Statement{a, b}] = true
 		if len(reported) == mostNamed {
 			return
@@ -60,21 +64,20 @@ func (d *diagnosis) findUnknownNames(s *Security) {
 		settled[signed.Subject] = settled[signed.Subject] || signed.Kind == org.Name || signed.ForMany()
 	}
 	found := 0
-	report := func(name, what string) {
+	report := func(name, what, removal string) {
 		if settled[name] || found == mostNamed {
 			return
 		}
 		settled[name], found = true, found+1
 		d.add(nameUnknown, name, "%s has %s, but the cluster knows no service of that name", name, what).
-			advise("unless the service is new, the name is mistyped or outdated. " +
-				"Compare it with: sealmq service export")
+			advise("unless the service is new, the name is mistyped or outdated, so %s", removal)
 	}
 	for _, title := range s.listStatements() {
-		report(title.Subject, "a title for "+title.Resource)
+		report(title.Subject, "a title for "+title.Resource, "remove its titles: sealmq org withdraw "+title.Subject)
 	}
 	for _, u := range s.Quotas {
 		if u.Quota > 0 && !u.Default {
-			report(u.Owner, "a quota")
+			report(u.Owner, "a quota", "remove its quota: sealmq quota rm "+u.Owner)
 		}
 	}
 }

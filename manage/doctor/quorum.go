@@ -97,7 +97,7 @@ func (d *diagnosis) checkQuorum() {
 			advise("an election takes a few seconds; wait, then check again: sealmq status")
 	case s.Health == admin.HealthClosed:
 		d.add(clusterClosed, "", "the cluster was restored at %s", formatTime(s.Backups.Restored.UnixMilli())).
-			advise("sealmq backup open")
+			advise("check the permissions that sealmq backup open lists, and then: sealmq backup open --yes")
 	case s.CanLose == 0:
 		for _, v := range sets {
 			v.groups = slices.DeleteFunc(v.groups, func(g admin.GroupStatus) bool { return !isAtRisk(g) })

@@ -17,6 +17,8 @@ const (
 
 	findAndPurge = "sealmq mailbox ls --sort bytes, and then delete with sealmq mailbox purge NAME"
 	makeRoom     = "enlarge the disk, or consume or purge messages: " + findAndPurge
+
+	adviseOnFilling = "see what uses the space with sealmq capacity, and " + makeRoom
 )
 
 // DaysLeft estimates the days until a disk is so full that the cluster refuses sends. filling is false if the disk's
@@ -95,10 +97,10 @@ func (d *diagnosis) checkDisk(node string, disk wire.DiskInfo) {
 		d.add(diskFilling, node,
 			"%s are left, and usage grew by %s a day over the last %s; the disk will be full in %.1f days",
 			human.Bytes(disk.Room), human.Bytes(disk.Growth), formatSpan(disk.TrendMillis), days).
-			advise("sealmq capacity")
+			advise(adviseOnFilling)
 	} else if disk.Room < disk.Least/2 {
 		d.add(diskFilling, node, "%s are left until sends are refused", human.Bytes(disk.Room)).
-			advise("sealmq capacity")
+			advise(adviseOnFilling)
 	}
 	// A node does not report journal.segment, so this is the largest value that its journal.max allows.
 	segment := min(disk.JournalMost/schema.MinJournalSegments, schema.MaxSegmentBytes)

@@ -2,7 +2,7 @@
 //
 // A [Creation] makes a new identity, which may replace a lost one. If the CAs are on another machine, a [RequestSigner]
 // there issues its certificate. After package rekey has replaced an identity's key, a [Successor] has the organisation
-// sign the new one. Package service does the same for credentials files.
+// sign the new one. Package service uses that for credentials files too.
 //
 // Each operation is sequential, and the package has no locks.
 package identity
@@ -34,15 +34,17 @@ type Creation struct {
 	Lifetime   time.Duration // of the certificate; 0 for a year
 	Unattended bool          // the holder may fetch its renewal even after its certificate has expired
 	Replace    bool          // take over the mailboxes of a lost service with the same name
+	Confirmed  bool          // the operator consents to a replacement, or to a second identity with the same name
 
 	// CA is the directory of the CAs. If it is empty, a service gets a certificate request instead of a certificate.
 	CA string
 	// AnnounceCA tells the operator which CAs were used, because they may not be the expected ones.
 	AnnounceCA bool
 
-	Say  func(format string, args ...any) // reports something that the operator should know
-	Warn func(text string)                // is like Say, even if the operator has asked for quiet
-	// Confirm asks whether to continue despite a risk. It is nil if nobody is to be asked.
+	Say   func(format string, args ...any) // reports something that the operator should know
+	Warn  func(text string)                // is like Say, even if the operator has asked for quiet
+	Leave func(part error)                 // reports a part of the job that is not done; part may be nil
+	// Confirm asks whether to continue with a replacement that is not confirmed. It is nil if nobody can be asked.
 	Confirm func(ctx context.Context, format string, args ...any) bool
 
 	// Only a replacement needs these.
@@ -50,8 +52,9 @@ type Creation struct {
 	AskAsNew Ask              // connects as the new identity
 	Renewal  *renewal.Renewal // for the same CAs; it revokes the lost keys
 
-	request  []byte // set by writeTLSFiles if it cannot issue the certificate
-	surveyed bool   // the operator has been told what a replacement affects
+	request     []byte          // set by writeTLSFiles if it cannot issue the certificate
+	replacement pki.Replacement // what the new certificate says, if it replaces a lost identity
+	surveyed    bool            // the operator has been told what a replacement affects
 }
 
 // Run creates the identity, and describes it.
@@ -62,32 +65,24 @@ func (c *Creation) Run(ctx context.Context) (d api.Identity, err error) {
 			return d, err
 		}
 	}
-	taken := false
 	switch _, missing := os.Stat(filepath.Join(c.Dir, provision.IdentityFile)); {
+	case missing == nil && c.Replace && c.isSavedReplacement():
+		return c.repeatReplacement(ctx)
 	case missing == nil: // MakeIdentity refuses the directory, so there is nothing to confirm.
 	case c.Replace:
 		err = c.confirmReplacement(ctx)
 	case signsName:
-		taken, err = c.confirmSecondIdentity(ctx)
+		err = c.refuseSecondIdentity()
 	}
 	if err != nil {
 		return d, err
-	}
-	var lost ca.Copies
-	var plan renewal.Replacement
-	if c.Replace {
-		plan = renewal.PlanReplacement(c.CA, c.Name)
-		if lost, err = ca.IssuedFor(c.CA, c.Role, c.Name); err != nil {
-			return d, err
-		}
 	}
 	id, err := provision.MakeIdentity(c.Dir, c.Name, c.writeTLSFiles)
 	if err != nil {
 		return d, fail.Signing(err)
 	}
-	if signsName && !taken {
-		signer, _ := ca.OpenOrganisation(c.CA)
-		warnUnsigned(c.Say, signer, c.Name, id.PublicKey())
+	if signsName {
+		c.leaveUnsigned(ctx, id.PublicKey())
 	}
 	if c.AnnounceCA {
 		c.Say("signed by the CA in %s, next to the context file; use --ca to select another CA", c.CA)
@@ -99,24 +94,35 @@ func (c *Creation) Run(ctx context.Context) (d api.Identity, err error) {
 	d = api.IdentityOf(c.Name, id.PublicKey())
 	d.Request = string(c.request)
 	if c.Replace {
-		d.Reclaimed, err = c.finishReplacement(ctx, lost, plan)
+		d.Reclaimed = c.finishReplacement(ctx)
 	}
-	return d, err
+	return d, nil
 }
 
-// confirmSecondIdentity warns if the CAs have issued a certificate to a service of this name, and reports whether they
-// have. It returns an error if the operator is asked and declines.
-func (c *Creation) confirmSecondIdentity(ctx context.Context) (taken bool, err error) {
-	if len(ca.OpenRegister(c.CA).Of(c.Name)) == 0 {
-		return false, nil
+// leaveUnsigned reports it if the organisation has not signed the service's key. A replacement has the cluster at hand,
+// which knows what another machine has signed.
+func (c *Creation) leaveUnsigned(ctx context.Context, key [32]byte) {
+	signer, err := ca.OpenOrganisation(c.CA)
+	if err != nil || signer == nil {
+		c.Leave(err)
+		return
 	}
-	c.Warn("warning: the name " + c.Name + " is in use, and a second identity cannot open that service's messages. " +
-		"To act as the service, pass its credentials file with --context FILE. If its keys are lost, see --replace " +
-		"in: sealmq id new --help")
-	if c.Confirm != nil && !c.Confirm(ctx, "This creates a second identity with the name %s.", c.Name) {
-		return true, fail.Usage("the second identity was not confirmed: nothing was changed")
+	if !c.Replace || signer.CanSign() {
+		c.Leave(CheckSigned(signer, c.Name, key))
+	} else if stored, _ := fetchSignedNames(ctx, c.Ask, c.Name); !isSignedBy(signer.Signer.Key, stored, key) {
+		c.Leave(NewUnsignedError(signer, c.Name, key))
 	}
-	return true, nil
+}
+
+// refuseSecondIdentity returns an error if the CAs have issued a certificate to a service of this name, unless the
+// operator has confirmed that.
+func (c *Creation) refuseSecondIdentity() error {
+	if c.Confirmed || len(ca.OpenRegister(c.CA).Of(c.Name)) == 0 {
+		return nil
+	}
+	return fail.Exists("the name "+c.Name+" is in use, and a second identity cannot open that service's messages",
+		"to act as the service, pass its credentials file with --context FILE. If its keys are lost, see --replace "+
+			"in: sealmq id new --help\nto create a second identity all the same, add --yes")
 }
 
 // writeTLSFiles adds the TLS key and, if possible, its certificate to the directory of an identity.
@@ -129,35 +135,14 @@ func (c *Creation) writeTLSFiles(dir string) error {
 		return ca.NoAuthority(c.CA, c.Role, ca.IssueUnattended(c.CA, dir, c.Name, c.Role, c.Lifetime))
 	}
 	if c.CA != "" {
-		var r pki.Replacement
 		if c.Replace {
-			r = pki.Replacement{Key: public, Millis: time.Now().UnixMilli()}
+			c.replacement = pki.Replacement{Key: public, Millis: time.Now().UnixMilli()}
 		}
-		return ca.NoAuthority(c.CA, c.Role, ca.IssueReplacing(c.CA, dir, c.Name, c.Role, c.Lifetime, r))
+		return ca.NoAuthority(c.CA, c.Role, ca.IssueReplacing(c.CA, dir, c.Name, c.Role, c.Lifetime, c.replacement))
 	}
 	var key []byte
 	if c.request, key, err = pki.NewRequest(c.Name, org.RequestUnit(public)); err != nil {
 		return err
 	}
 	return pki.Leaf{KeyPEM: key}.Save("", filepath.Join(dir, provision.ClientKeyFile))
-}
-
-// warnUnsigned tells the operator if an organisation, which may be nil, has not signed the key of a service. key may be
-// zero.
-func warnUnsigned(say func(string, ...any), o *ca.Organisation, name string, key [32]byte) {
-	if o == nil {
-		return
-	}
-	switch signed, err := o.Name(name); {
-	case err != nil, signed != nil && (signed.Key == key || key == [32]byte{}):
-	case key == [32]byte{}:
-		say("the request has no identity key, so the organisation has not signed %s. Get KEY with sealmq id "+
-			"show --key, and sign it in place of any other key: sealmq org sign %[1]s KEY", name)
-	case signed != nil:
-		say("the organisation has signed another key for %s. Signing this one replaces it, and senders then "+
-			"refuse the mailboxes of the other key. Only if that key is lost, run: sealmq org sign %[1]s %x", name, key)
-	default:
-		say("to sign the name with this key in place of any other, run this where the organisation's key is: "+
-			"sealmq org sign %s %x", name, key)
-	}
 }

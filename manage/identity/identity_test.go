@@ -1,13 +1,13 @@
 package identity
 
 import (
-	"context"
 	"os"
 	"path/filepath"
 	"testing"
 
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/manage/ca"
+	"github.com/sealmq/sealmq/manage/fail"
 )
 
 func check(t *testing.T, err error) {
@@ -28,7 +28,7 @@ func newCA(t *testing.T) string {
 func newCreation(t *testing.T, caDir, name string) *Creation {
 	return &Creation{
 		Name: name, Dir: filepath.Join(t.TempDir(), name), Role: pki.Service, CA: caDir,
-		Say: t.Logf, Warn: func(text string) { t.Log(text) },
+		Say: t.Logf, Warn: func(text string) { t.Log(text) }, Leave: func(part error) { check(t, part) },
 	}
 }
 
@@ -51,11 +51,15 @@ func TestSecondIdentityLeavesTheSignedNameAlone(t *testing.T) {
 	first := findSignedKey(t, caDir, "shop")
 	for _, confirmed := range []bool{false, true} {
 		second := newCreation(t, caDir, "shop")
-		second.Confirm = func(context.Context, string, ...any) bool { return confirmed }
+		var left error
+		second.Confirmed, second.Leave = confirmed, func(part error) { left = part }
 		_, err := second.Run(t.Context())
 		_, missing := os.Stat(second.Dir)
 		if (err == nil) != confirmed || (missing == nil) != confirmed {
 			t.Errorf("confirmed=%t: the creation returned %v, and its directory %v", confirmed, err, missing)
+		}
+		if fail.IsUnfinished(left) != confirmed {
+			t.Errorf("confirmed=%t: the creation has left %v", confirmed, left)
 		}
 		if findSignedKey(t, caDir, "shop") != first {
 			t.Errorf("confirmed=%t: the second identity has taken the name", confirmed)
@@ -84,7 +88,7 @@ func TestRequestForATakenNameMustBeExpected(t *testing.T) {
 		{"another key", RequestSigner{}, rival, false},
 		{"another key for the expected name", RequestSigner{Name: "shop"}, rival, true},
 	} {
-		step.signer.CA, step.signer.Say = caDir, t.Logf
+		step.signer.CA, step.signer.Say, step.signer.Leave = caDir, t.Logf, func(part error) { t.Log(part) }
 		check(t, step.signer.Open())
 		if _, _, err := step.signer.Sign(step.request); (err == nil) != step.issued {
 			t.Fatalf("%s: %v", step.what, err)

@@ -1,6 +1,7 @@
 package identity
 
 import (
+	"context"
 	"slices"
 	"time"
 
@@ -9,6 +10,7 @@ import (
 	"github.com/sealmq/sealmq/internal/signing"
 	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/manage/renewal"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -19,9 +21,11 @@ type RequestSigner struct {
 	// Name is the only name that a request may have, and Names a pattern that it must match, unless they are empty.
 	// Without Name, a request is refused if its name has a certificate for another key.
 	Name, Names string
-	Say         func(format string, args ...any) // reports something that the operator should know
 
-	replacement  *[32]byte // the identity key that may take over the service's mailboxes
+	Say   func(format string, args ...any) // reports something that the operator should know
+	Leave func(part error)                 // reports a part of the job that is not done; part may be nil
+
+	replacement  *pki.Replacement // has the identity key that may take over the service's mailboxes
 	authority    *pki.Authority
 	organisation *ca.Organisation // may be nil
 	issued       *ca.Register
@@ -41,8 +45,16 @@ func (s *RequestSigner) Open() (err error) {
 
 // AllowReplacement lets the identity with a public key take over the mailboxes of the service whose request follows.
 func (s *RequestSigner) AllowReplacement(key [32]byte) {
-	s.replacement = &key
-	s.authority = s.authority.Replacing(pki.Replacement{Key: key, Millis: time.Now().UnixMilli()})
+	s.replacement = &pki.Replacement{Key: key, Millis: time.Now().UnixMilli()}
+	s.authority = s.authority.Replacing(*s.replacement)
+}
+
+// RevokeLost revokes the keys of the identity that the certificate for a name has just replaced, if it has. r is for
+// the same CAs.
+func (s *RequestSigner) RevokeLost(ctx context.Context, r *renewal.Renewal, name string) {
+	if s.replacement != nil {
+		s.Leave(revokeLost(ctx, r, name, *s.replacement, s.Say))
+	}
 }
 
 // Sign issues the certificate for a request, and returns it with the name of its service. It checks the request before
@@ -66,7 +78,7 @@ func (s *RequestSigner) Sign(text []byte) (certificate []byte, name string, err 
 	}
 	key, _ := org.RequestedKey(request)
 	if s.replacement != nil {
-		key = *s.replacement
+		key = s.replacement.Key
 	}
 	member := ca.Member{Name: name, Key: key, Replaces: s.replacement != nil, Lifetime: s.Lifetime}
 	err = s.organisation.IssueToMember(s.authority, member, func(a *pki.Authority) (err error) {
@@ -80,6 +92,6 @@ func (s *RequestSigner) Sign(text []byte) (certificate []byte, name string, err 
 		return nil, "", fail.Signing(err)
 	}
 	s.batch[name] = tlsKey
-	warnUnsigned(s.Say, s.organisation, name, key)
+	s.Leave(CheckSigned(s.organisation, name, key))
 	return certificate, name, ca.KeepIssued(s.CA, certificate)
 }

@@ -67,8 +67,8 @@ func (c *Change) Add(ctx context.Context, m broker.Member, zone, dir string) (d 
 		c.Say("warning: other nodes have a zone. Set zone in the config.toml of %s before you start it", m.Node)
 	}
 	if known && !create && zone != "" && zone != before.Zone {
-		c.Say("warning: --zone has no effect, because %s was added before. Set zone in its config.toml, and restart it",
-			m.Node)
+		c.Leave(fail.Unfinished("set zone in its config.toml, and restart it",
+			"--zone has no effect, because %s was added before", m.Node))
 	}
 	switch {
 	case create:

@@ -22,6 +22,8 @@ type Change struct {
 	Context string // the path of the operator's context
 	CA      string // the directory of the CAs
 	NoWait  bool
+
+	Leave func(part error) // reports a part of the job that is not done; part may be nil
 }
 
 // watchEvery is how often a change asks for its progress.

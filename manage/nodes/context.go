@@ -9,12 +9,15 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
+	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/local"
 )
 
+const updateAgain = "the cluster has the change. Correct that, and run this command again"
+
 // updateOperatorFiles makes the operator's context, and the Prometheus targets beside it, list the present nodes. The
 // context keeps its address of each node but the one that has moved, because the operator may reach the nodes in
-// another way. A failure is only reported, because the cluster has changed in any case.
+// another way. A failure does not stop the command, because the cluster has changed in any case.
 func (c *Change) updateOperatorFiles(ctx context.Context, moved string) {
 	l, err := c.fetchLayout(ctx)
 	var path string
@@ -22,7 +25,7 @@ func (c *Change) updateOperatorFiles(ctx context.Context, moved string) {
 		path, err = filepath.EvalSymlinks(c.Context)
 	}
 	if err != nil {
-		c.Say("warning: cannot update the context and the Prometheus targets; run this command again: %v", err)
+		c.Leave(fail.UnfinishedBy(err, updateAgain, "cannot update the context and the Prometheus targets"))
 		return
 	}
 	present := map[string]string{}
@@ -41,14 +44,14 @@ func (c *Change) updateOperatorFiles(ctx context.Context, moved string) {
 	})
 	targets := local.TargetsFile(filepath.Dir(path))
 	if changed, err := local.WriteTargets(targets, present, l.Settings); err != nil {
-		c.Say("warning: cannot update the Prometheus targets: %v", err)
+		c.Leave(fail.UnfinishedBy(err, updateAgain, "cannot update the Prometheus targets"))
 	} else if changed {
 		c.Say("updated %s. If Prometheus reads a copy of it, copy it again", targets)
 	}
 }
 
-// editContext changes the nodes in a context, if that exists and lists any. A failure is only reported, because clients
-// find the nodes through each other.
+// editContext changes the nodes in a context, if that exists and lists any. A failure does not stop the command,
+// because clients find the nodes through each other.
 func (c *Change) editContext(path string, edit func(nodes map[string]string)) {
 	real, err := filepath.EvalSymlinks(path)
 	var file *client.Context
@@ -63,6 +66,6 @@ func (c *Change) editContext(path string, edit func(nodes map[string]string)) {
 		}
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		c.Say("warning: cannot update the nodes in %s: %v", path, err)
+		c.Leave(fail.UnfinishedBy(err, updateAgain, "cannot update the nodes in %s", path))
 	}
 }

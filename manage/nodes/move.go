@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"slices"
 	"time"
 
 	"github.com/sealmq/sealmq/broker"
@@ -32,8 +33,10 @@ func (c *Change) Move(ctx context.Context, m broker.Member) (d api.NodeList, err
 	c.updateOperatorFiles(ctx, m.Node)
 	c.warnOfLostAddress(ctx, m.Node)
 	if c.CA == "" {
-		c.Say("this machine has no CAs. Prometheus needs a certificate for the new address, so run this on the "+
-			"machine that has them: sealmq renew %s --host %s", m.Node, host)
+		if c.lacksCertificate(ctx, m.Node) {
+			c.Leave(fail.Unfinished(fmt.Sprintf("run this on the machine that has the CAs: sealmq renew %s --host %s",
+				m.Node, host), "Prometheus needs a certificate for the new address, and this machine has no CAs"))
+		}
 		return d, nil
 	}
 	r := &renewal.Renewal{
@@ -45,6 +48,16 @@ func (c *Change) Move(ctx context.Context, m broker.Member) (d api.NodeList, err
 	}
 	c.Say("issued certificates for %s. Node %s fetches them within a minute", host, m.Node)
 	return d, nil
+}
+
+// lacksCertificate reports whether a node's certificate is for another address than its own, or may be.
+func (c *Change) lacksCertificate(ctx context.Context, node string) bool {
+	ctx, cancel := c.RequestContext(ctx)
+	defer cancel()
+	s, err := c.Admin.Status(ctx)
+	return err != nil || !slices.ContainsFunc(s.Nodes, func(n admin.NodeStatus) bool {
+		return n.Node == node && n.Info != nil && n.Info.UncertifiedHost() == ""
+	})
 }
 
 // awaitAddress polls the cluster until a node has reported the client address in m, and returns the layout. With

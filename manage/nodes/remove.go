@@ -45,8 +45,14 @@ func (c *Change) Remove(ctx context.Context, name string, force, destroyed bool)
 	}
 	c.updateOperatorFiles(ctx, "")
 	if c.CA == "" {
-		c.Say("this machine has no CAs. To stop renewing the certificates of the removed node %s, run this on the "+
-			"machine that has them: sealmq node rm %[1]s --offline", name)
+		retire := "to stop renewing the certificates of the removed node, run this on the machine that has the CAs: " +
+			"sealmq node rm " + name + " --offline"
+		if warn {
+			c.Leave(fail.Unfinished(retire, "the certificates of %s are not retired, because this machine has no CAs",
+				name))
+		} else { // An earlier run has removed the node, or it never ran.
+			c.Say("%s", retire)
+		}
 	} else if _, err := c.retireCertificates(name); err != nil {
 		return d, fail.Advise(err, "%s is removed. Run this command again where you can write to the CA directory",
 			name)
@@ -71,9 +77,9 @@ func (c *Change) RemoveOffline(name string) (api.CertificateList, error) {
 	if err != nil {
 		return retired, err
 	}
-	if len(retired.Items) == 0 {
+	if len(retired.Items) == 0 && len(ca.OpenRegister(c.CA).Of(string(pki.Node)+"/"+name)) == 0 {
 		return retired, fail.NotFound("check the name, and the directory of --ca",
-			"%s has no certificate of node %s that is still being renewed", c.CA, name)
+			"%s has no certificate of node %s", c.CA, name)
 	}
 	c.editContext(tree.ContextFile(tree.OfCA(c.CA)),
 		func(nodes map[string]string) { delete(nodes, name) })
@@ -82,7 +88,7 @@ func (c *Change) RemoveOffline(name string) (api.CertificateList, error) {
 
 // retireCertificates stops the renewals of a node's certificates.
 func (c *Change) retireCertificates(name string) (api.CertificateList, error) {
-	d := api.CertificateList{Kind: "CertificateList"}
+	d := api.CertificateList{Kind: "CertificateList", Items: []api.CertificateItem{}}
 	copies, err := ca.IssuedFor(c.CA, pki.Node, name)
 	for _, file := range copies {
 		var old ca.Certificate

@@ -22,6 +22,7 @@ type Access struct {
 	Client *client.Client
 	Say    func(format string, args ...any) // reports something that the user should know
 	Alert  func(text string)                // is like Say, even if the user has asked for quiet
+	Leave  func(part error)                 // reports a part of the job that is not done; part may be nil
 
 	// Issued returns when the newest certificate of each principal was issued, as far as local files tell.
 	Issued func() map[string]time.Time
@@ -86,7 +87,7 @@ func (a Access) AddAddresses(ctx context.Context, change admin.AddressChange) ([
 		return nil, fail.NeedsAdmin(a.Client, err)
 	}
 	if !change.Force { // The client may have locked itself out.
-		a.WarnIfUnknown(ctx, change.Subject)
+		a.Leave(a.CheckKnown(ctx, change.Subject, "remove this rule with sealmq address rm NAME --all"))
 		a.sayOtherRules(ctx, change.Subject)
 	}
 	a.sayLate(late, appliesLater)
@@ -97,6 +98,9 @@ func (a Access) AddAddresses(ctx context.Context, change admin.AddressChange) ([
 func (a Access) RemoveAddresses(ctx context.Context, change admin.AddressChange) ([]netip.Prefix, error) {
 	ranges, late, err := admin.New(a.Client).RemoveAddresses(ctx, change)
 	a.sayLate(late, appliesLater)
+	if len(change.Ranges) == 0 && a.wasRemovedBefore(ctx, change.Subject, err) {
+		return nil, nil
+	}
 	return ranges, fail.NeedsAdmin(a.Client, fail.HintOn(client.CodeNotFound, err, "sealmq address ls lists the rules"))
 }
 
@@ -110,21 +114,41 @@ func (a Access) sayOtherRules(ctx context.Context, subject string) {
 	}
 }
 
-// renewer is the operator as which "sealmq renew" connects, with a certificate that it issues itself.
-const renewalPrincipal = "operator/signer"
+// CheckKnown returns an [UnknownName] if nobody has a name, because a mistyped one would seem to be restricted. A
+// pattern may be meant for later services, so one that matches nobody is only a warning. undo says how to take the
+// change back.
+func (a Access) CheckKnown(ctx context.Context, subject, undo string) error {
+	names, err := a.listPrincipals(ctx)
+	isKnown := isUsualPrincipal(subject) || slices.ContainsFunc(names, admin.AddressRule{Subject: subject}.Covers)
+	if err != nil || isKnown {
+		return nil
+	}
+	message := subject + " matches no name that has a grant, mailbox, connection or certificate here" +
+		fail.DidYouMean(NearPrincipals(subject, names))
+	if client.IsPattern(subject) {
+		a.Say("warning: %s", message)
+		return nil
+	}
+	return NewUnknownName(message, undo)
+}
 
-// WarnIfUnknown warns if a subject matches no known principal, because a mistyped name would seem to be restricted.
-func (a Access) WarnIfUnknown(ctx context.Context, subject string) {
+// listPrincipals returns the names that the cluster or this machine knows.
+func (a Access) listPrincipals(ctx context.Context) ([]string, error) {
 	known, err := admin.New(a.Client).Principals(ctx, "")
 	if err != nil {
-		return
+		return nil, err
 	}
-	names := slices.AppendSeq(slices.Collect(maps.Keys(a.Issued())), maps.Keys(known.ByName))
-	names = append(names, renewalPrincipal)
-	if !slices.ContainsFunc(names, admin.AddressRule{Subject: subject}.Covers) {
-		a.Say("warning: %s matches no name that has a grant, mailbox, connection or certificate here%s", subject,
-			fail.DidYouMean(NearPrincipals(subject, names)))
+	return slices.AppendSeq(slices.Collect(maps.Keys(a.Issued())), maps.Keys(known.ByName)), nil
+}
+
+// wasRemovedBefore reports whether the error of a removal only says that a known name has nothing to remove. Repeating
+// the removal then succeeds, and a mistyped name does not.
+func (a Access) wasRemovedBefore(ctx context.Context, subject string, err error) bool {
+	if !errors.Is(err, client.CodeNotFound) {
+		return false
 	}
+	names, _ := a.listPrincipals(ctx)
+	return slices.Contains(names, subject) || isUsualPrincipal(subject)
 }
 
 // ParseQuota reads the size of a storage quota. It returns 0 for none.
@@ -155,9 +179,22 @@ func (a Access) SetQuota(ctx context.Context, owner string, bytes uint64) error 
 		a.Say("an owner without a quota of its own has the default quota, if one is set")
 	}
 	if bytes > 0 || hadNone {
-		a.WarnIfUnknown(ctx, owner)
+		a.Leave(a.CheckKnown(ctx, owner, UndoQuota))
 	}
 	return nil
+}
+
+// UndoQuota says how to take back the quota of a mistyped name.
+const UndoQuota = "remove any quota of this one with sealmq quota rm NAME"
+
+// RemoveQuota removes the storage quota of an owner. It fails only for a name that neither has one nor is known.
+func (a Access) RemoveQuota(ctx context.Context, owner string) error {
+	err := admin.New(a.Client).SetQuota(ctx, owner, 0)
+	if owner == admin.EveryOwner && errors.Is(err, client.CodeNotFound) || a.wasRemovedBefore(ctx, owner, err) {
+		a.Say("%s had no quota", owner)
+		return nil
+	}
+	return fail.NeedsAdmin(a.Client, fail.HintOn(client.CodeNotFound, err, "sealmq quota ls lists the quotas"))
 }
 
 // QuotaWarning returns a warning if a quota is reached as soon as it is set, and otherwise "".
@@ -184,7 +221,8 @@ func (a Access) AddAccount(ctx context.Context, name string, role admin.Role) (a
 	}
 	for account, err := range admin.New(a.Client).Accounts(ctx, admin.AccountFilter{Name: name}) {
 		if err == nil && account.Blocked {
-			a.Say("warning: this name is blocked. To let it sign in, run: sealmq unblock person/%s", name)
+			a.Leave(fail.Unfinished("to let it sign in, run: sealmq unblock person/"+name,
+				"the account is created, but this name is blocked"))
 		}
 	}
 	return i, nil

@@ -85,7 +85,7 @@ func (b *Blocking) Run(ctx context.Context) (api.Blocked, error) {
 		return api.Blocked{}, fail.NeedsAdmin(b.access.Client, err)
 	}
 	d := api.Blocked{Kind: "Blocked", Name: b.name, Before: api.Time(before)}
-	if !b.IsNameCertain {
+	if !b.IsNameCertain && !isUsualPrincipal(b.name) {
 		b.sayDoubts()
 	}
 	if b.known != nil {
@@ -111,7 +111,8 @@ func (b *Blocking) sayDoubts() {
 	case b.known == nil:
 		a.Say("the nodes did not report whether %s exists or how many connections it had%s", b.name, meant)
 	case b.IsUnknown():
-		a.Alert("warning: " + nothing + "\nif the name is mistyped, the service that you meant still has access")
+		a.Leave(NewUnknownName(nothing+"\nif the name is mistyped, the service that you meant still has access",
+			"end this block with sealmq unblock NAME"))
 	case !b.certified:
 		a.Say("no certificate of %s was found%s", b.name, meant)
 	}
@@ -143,19 +144,20 @@ func (b *Blocking) CheckComplete(d api.Blocked) error {
 		b.access.Say("the certificate that you are using and newer ones are not blocked. If this certificate was "+
 			"stolen, first replace its key: sealmq renew --new-keys %s", b.name)
 	case !b.newest.Before(time.Time(d.Before)):
-		return &fail.Error{
-			Exit: fail.ExitPartial, Code: "partial",
-			Message: fmt.Sprintf("a certificate of %s is dated %s and is not blocked", b.name, api.Time(b.newest)),
-			Hint: "the clock of the machine that issued the certificate was ahead of the cluster's. Remove the " +
-				"principal's grants, and block it again after it has connected or after that date",
-		}
+		return fail.Unfinished("the clock of the machine that issued the certificate was ahead of the cluster's. "+
+			"Remove the principal's grants, and block it again after it has connected or after that date",
+			"a certificate of %s is dated %s and is not blocked", b.name, api.Time(b.newest))
 	}
 	return nil
 }
 
-// Unblock restores the access of a name.
+// Unblock restores the access of a name. It succeeds for a known name that is not blocked.
 func (a Access) Unblock(ctx context.Context, name string) error {
 	late, err := admin.New(a.Client).Unblock(ctx, name)
+	if a.wasRemovedBefore(ctx, name, err) {
+		a.Say("%s was not blocked", name)
+		return nil
+	}
 	if errors.Is(err, client.CodeNotFound) {
 		blocks, _ := client.Collect(admin.New(a.Client).Blocks(ctx))
 		var names []string

@@ -1,13 +1,13 @@
 package organisation
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/org"
-	"github.com/sealmq/sealmq/internal/signing"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
@@ -16,16 +16,25 @@ import (
 
 // Adopt lists the statements that the cluster or its backup has, and the register lacks. If the operator has confirmed
 // them, it takes them into the register.
+//
+// What waits already can be listed and confirmed without the cluster, and the error is then one of [fail.Unfinished].
 func (o *Operator) Adopt(ctx context.Context, found *ca.Organisation, confirmed bool) (d api.Adoption, err error) {
+	var lacking []*org.Statement
+	var uncompared error
 	if found.IsFromKit() {
 		err = o.catchUpRegister(ctx, found)
-	} else if found.CanSign() {
-		err = o.holdLacking(ctx, found, confirmed)
+	} else if !found.CanSign() {
+		uncompared = fail.Signing(ca.ErrNoOrgKey)
+	} else if lacking, uncompared = o.findLacking(ctx, found); uncompared == nil {
+		err = o.holdLacking(found, lacking, confirmed)
 	}
-	if err != nil {
+	if err := cmp.Or(err, ctx.Err()); err != nil {
 		return d, err
 	}
 	current, past, err := found.Unconfirmed()
+	if err == nil && len(current)+len(past) == 0 {
+		err = uncompared
+	}
 	if err == nil && confirmed {
 		err = found.Adopt(current, past)
 	}
@@ -35,20 +44,12 @@ func (o *Operator) Adopt(ctx context.Context, found *ca.Organisation, confirmed 
 	return api.Adoption{
 		Kind: "Adoption", Adopted: confirmed,
 		Items: api.StatementsOf(current...).Items, History: api.StatementsOf(past...).Items,
-	}, nil
+	}, fail.UnfinishedBy(uncompared, "then run this command again", "the register was not compared with the cluster")
 }
 
 // holdLacking makes the statements that the register lacks wait for confirmation. A confirmation covers only what was
 // listed before it, so that a node cannot slip a statement in.
-func (o *Operator) holdLacking(ctx context.Context, found *ca.Organisation, confirmed bool) error {
-	lacking, err := o.findLacking(ctx, found)
-	if err != nil { // What waits already can be confirmed without the cluster.
-		o.Warn("the register was not compared with the cluster: " + err.Error())
-		if signing.IsFailure(err) {
-			o.Warn("  " + fail.Explain(err).Hint)
-		}
-		return ctx.Err()
-	}
+func (o *Operator) holdLacking(found *ca.Organisation, lacking []*org.Statement, confirmed bool) error {
 	lacking = found.WithoutWaiting(lacking)
 	if confirmed && len(lacking) > 0 {
 		return &ca.Error{Kind: ca.Unconfirmed, Message: fmt.Sprintf("nothing was adopted, because the cluster has %d "+

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/sealmq/sealmq/client"
@@ -102,7 +103,7 @@ func (o *Operator) Withdraw(ctx context.Context, found *ca.Organisation, subject
 	if err != nil {
 		return err
 	}
-	if len(all)+len(titles) == 0 {
+	if len(all)+len(titles) == 0 && !found.WasEnded(subject, strings.Join(resources, "")) {
 		return fail.NotFound("sealmq org ls lists the names and titles", "there is no such statement")
 	}
 	for _, s := range slices.Concat(all, titles) {

@@ -25,14 +25,33 @@ func (o *Operator) RenewStatements(ctx context.Context, found *ca.Organisation) 
 		return 0, 0, fail.NotFound("run the command where the key is. To upload what was signed there: sealmq "+
 			"org upload", "%v", ca.ErrNoOrgKey)
 	}
-	valid, renewed, err := found.Renew(ca.OpenRegister(o.Dir))
+	certificates := ca.OpenRegister(o.Dir)
+	o.learnSuccessors(ctx, found)
+	valid, renewed, err := found.Renew(certificates)
 	if err == nil {
-		err = cmp.Or(o.uploadRegister(ctx, found, valid), renewal.CheckConfirmed(found, o.Dir, nil, o.Say))
+		var replaced []error
+		for _, f := range renewal.CheckReplaced(found, certificates, nil, o.Say) {
+			replaced = append(replaced, f.Err)
+		}
+		err = cmp.Or(o.uploadRegister(ctx, found, valid), renewal.CheckConfirmed(found, o.Dir, nil, o.Say),
+			fail.JoinUnfinished(replaced...))
 	}
 	if err != nil {
 		return 0, 0, err
 	}
 	return renewed, len(valid), nil
+}
+
+// learnSuccessors notes the rekeys that the cluster's mailboxes show, if a name is due.
+func (o *Operator) learnSuccessors(ctx context.Context, found *ca.Organisation) {
+	all, _ := found.Statements() // The renewal reports a damaged file.
+	isDueName := func(s *org.Statement) bool { return s.Kind == org.Name && s.Due(time.Now()) }
+	if o.Offline || !slices.ContainsFunc(all, isDueName) {
+		return
+	}
+	_ = o.WithClient(ctx, func(ctx context.Context, c *client.Client) error { // The upload reports a failure.
+		return renewal.LearnFromMailboxes(ctx, c, found)
+	})
 }
 
 // Upload gives the register to the cluster without signing anything, and returns the number of valid statements.

@@ -134,6 +134,9 @@ func (r *Renewal) readCertificate(file string) (c ca.Certificate, err error) {
 		return c, newRefusal("%s has no certificate", file)
 	}
 	if !r.Retire {
+		if err := r.signer.NoteSuccessorIn(parts); err != nil {
+			return c, err
+		}
 		r.Say("%s stays unchanged, and its holder fetches renewals. To put one into the file: "+
 			"sealmq service update %s", file, shell.Quote(file))
 	}

@@ -48,6 +48,8 @@ type Renewal struct {
 
 	// LoadContext returns the context that lists the nodes. It is called only if there is no context next to CA.
 	LoadContext func() (*client.Context, error)
+	// ConnectOperator returns a client that may list the mailboxes, which show rekeys elsewhere. It may be nil.
+	ConnectOperator func(context.Context) (*client.Client, error)
 
 	register *ca.Register
 	signer   *ca.Organisation   // nil if the directory has none
@@ -173,6 +175,9 @@ func (r *Renewal) Run(ctx context.Context, args []string) (_ *Report, err error)
 	if err := cmp.Or(r.register.CopyAll(), r.signer.KeepEnforcing(r.register)); err != nil {
 		return nil, err
 	}
+	if err := r.learnSuccessors(ctx, wanted, len(args) > 0); err != nil {
+		r.report.addOutcome("signed names and titles", err)
+	}
 	// A service that gets the organisation's next key refuses the former key's statements, so the new ones go first.
 	if r.surveyed != nil && slices.ContainsFunc(wanted, r.namesFormerOrgKey) {
 		_ = r.renewStatements(ctx) // The second call reports a failure.
@@ -189,6 +194,7 @@ func (r *Renewal) Run(ctx context.Context, args []string) (_ *Report, err error)
 	if err := r.renewStatements(ctx); err != nil {
 		r.report.addOutcome("signed names and titles", err)
 	}
+	r.reportReplaced(len(args) > 0)
 	r.checkRegister(ctx, len(args) > 0)
 	if len(args) == 0 { // This comes last, because it waits for the nodes that are down.
 		r.report.Items = append(r.report.Items, r.reportMissingMembers(ctx)...)

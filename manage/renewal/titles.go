@@ -68,7 +68,7 @@ func ExplainUnfit(unfit []*org.Statement) error {
 		"titles, or others in their place, and then run sealmq org upload:"
 	for _, s := range unfit {
 		if s.Kind == org.Title {
-			message += "\n  " + composeWithdrawal(s)
+			message += "\n  " + WithdrawCommand(s)
 		} else {
 			message += "\n  any title of " + s.Subject + ", to make room for its signed name"
 		}
@@ -76,8 +76,8 @@ func ExplainUnfit(unfit []*org.Statement) error {
 	return &ca.Error{Kind: ca.Unconfirmed, Message: message}
 }
 
-// composeWithdrawal returns the command that withdraws a title.
-func composeWithdrawal(title *org.Statement) string {
+// WithdrawCommand returns the command that withdraws a title.
+func WithdrawCommand(title *org.Statement) string {
 	return fmt.Sprintf("sealmq org withdraw '%s' '%s'", title.Subject, title.Resource)
 }
 
@@ -108,7 +108,7 @@ func ExplainWithdrawn(titles []admin.WithdrawnTitle) error {
 	var lines []string
 	for _, t := range titles {
 		if s, err := org.Parse(t.Statement); err == nil && s.Kind == org.Title {
-			lines = append(lines, "  "+composeWithdrawal(s))
+			lines = append(lines, "  "+WithdrawCommand(s))
 		}
 	}
 	if len(lines) == 0 {

@@ -45,6 +45,12 @@ func AdviseAdopting(dir string) string {
 // checkRegister records a failure if the register leaves a statement to expire that is due, and otherwise only warns. A
 // run for named certificates does not ask the cluster, and never fails for this.
 func (r *Renewal) checkRegister(ctx context.Context, named bool) {
+	if !named && !r.signer.CanSign() {
+		if err := r.checkEnding(ctx); err != nil {
+			r.report.addOutcome("signed names and titles", err)
+		}
+		return
+	}
 	var lacking []*org.Statement
 	var err error
 	if !named {
@@ -66,7 +72,8 @@ func (r *Renewal) FindLacking(ctx context.Context, signer *ca.Organisation) (_ [
 	}
 	defer r.cluster.close()
 	if !r.cluster.isReachable(ctx) {
-		return nil, errUnreachable
+		return nil, &ca.Error{Kind: ca.Unreachable, Err: errUnreachable, Message: errUnreachable.Error(),
+			Hint: "run this command again when the cluster is up"}
 	}
 	if r.surveyed, err = r.surveyCluster(ctx); err != nil {
 		return nil, err

@@ -16,6 +16,7 @@ import (
 	"github.com/sealmq/sealmq/internal/sys/textfile"
 	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/manage/identity"
 	"github.com/sealmq/sealmq/manage/ops"
 	"github.com/sealmq/sealmq/manage/renewal"
 	"github.com/sealmq/sealmq/wire"
@@ -109,7 +110,8 @@ type addition struct {
 // Add creates a service with its grants and titles, and writes its credentials.
 //
 // The private keys are saved before anything is signed, and they prove that a repeat concerns the same service. The
-// certificate is saved last, so that a file that works has all its permissions.
+// certificate is saved last, so that a file that works has all its permissions. If the name or a title is left to sign,
+// the error is one of [fail.Unfinished].
 func (o Operator) Add(ctx context.Context, spec Spec) (err error) {
 	if err := spec.Check(); err != nil {
 		return err
@@ -170,7 +172,7 @@ func (o Operator) Add(ctx context.Context, spec Spec) (err error) {
 	if a.From != "" {
 		a.adviseOnFormerKeys()
 	}
-	return nil
+	return a.checkSigned(ctx, keys)
 }
 
 // checkNesting returns an error if the service could own the mailboxes under another service's name, or the other way
@@ -308,7 +310,7 @@ func (a *addition) issueAndGrant(ctx context.Context, keys publicKeys, certifica
 	if err := a.ensureGrants(ctx, "send", a.Sends); err != nil {
 		return err
 	}
-	if err := a.signTitles(ctx, keys); err != nil {
+	if err := a.signTitles(ctx); err != nil {
 		return err
 	}
 	parts, cluster := a.file.Parts, a.Context
@@ -363,22 +365,19 @@ func (a *addition) ensureGrants(ctx context.Context, action string, patterns []s
 	return nil
 }
 
-// signTitles signs the titles and uploads them with the name, or says how to if the organisation's key is elsewhere.
-func (a *addition) signTitles(ctx context.Context, keys publicKeys) error {
+// signTitles signs the titles if the organisation's key is here, and uploads them with the name.
+func (a *addition) signTitles(ctx context.Context) error {
 	name, err := a.findSignedName()
 	if err != nil || a.organisation == nil {
 		return err
 	}
 	var statements []*org.Statement
-	if name == nil {
-		a.Say("%s is not signed: %s", a.Name, adviseSigning(a.organisation, a.Name, keys.identity))
-	} else if time.Now().Before(name.Until) {
+	if name != nil && time.Now().Before(name.Until) {
 		statements = append(statements, name)
 	}
 	for _, pattern := range a.Owns {
 		if !a.organisation.CanSign() {
-			a.Say(whereKeyIs+"%s", ops.TitleCommand(a.Name, pattern))
-			continue
+			break
 		}
 		title, err := a.organisation.SignTitle(a.Name, pattern, 0)
 		if err != nil {
@@ -387,6 +386,38 @@ func (a *addition) signTitles(ctx context.Context, keys publicKeys) error {
 		statements = append(statements, title)
 	}
 	return renewal.GiveStatements(ctx, a.Client, a.organisation, ca.Encode(statements...))
+}
+
+// checkSigned returns an error if the service's name or one of its titles is not signed. Where the organisation's key
+// is not, it asks the cluster, because the other machine may have signed them since the last run.
+func (a *addition) checkSigned(ctx context.Context, keys publicKeys) error {
+	if a.organisation == nil {
+		return nil
+	}
+	if a.organisation.CanSign() {
+		return identity.CheckSigned(a.organisation, a.Name, keys.identity)
+	}
+	stored, err := admin.New(a.Client).Statements(ctx)
+	if err != nil {
+		return fail.UnfinishedBy(err, "run this command again", "cannot tell whether %s is signed", a.Name)
+	}
+	isSigned := func(like org.Statement) bool {
+		return slices.ContainsFunc(stored, func(b []byte) bool {
+			s, err := org.Parse(b)
+			return err == nil && s.SaysSame(&like) && s.ValidAt(time.Now()) && s.From(a.organisation.Signer.Key)
+		})
+	}
+	var open []error
+	if !isSigned(org.Statement{Kind: org.Name, Subject: a.Name, Key: keys.identity}) {
+		open = append(open, identity.NewUnsignedError(a.organisation, a.Name, keys.identity))
+	}
+	for _, pattern := range a.Owns {
+		if !isSigned(org.Statement{Kind: org.Title, Subject: a.Name, Resource: pattern}) {
+			open = append(open, fail.Unfinished("to sign the ownership, run this where the organisation's key is: "+
+				ops.TitleCommand(a.Name, pattern), "%s has no title for %s", a.Name, pattern))
+		}
+	}
+	return fail.JoinUnfinished(open...)
 }
 
 // setAddresses stores a context in credentials. With an address, it has only that. Otherwise a list of nodes is brought

@@ -71,11 +71,11 @@ func (f *File) refuseOutdated(signer *ca.Organisation, holder string) error {
 	if err != nil {
 		return err
 	}
-	signed, err := findWaitingName(signer, holder)
+	signed, err := signer.FindWaitingName(holder)
 	if signed == nil && err == nil {
 		signed, err = signer.Name(holder)
 	}
-	if err != nil || signed == nil || signed.Key == key || findStepsSince(f.Parts, signed.Key) != nil {
+	if err != nil || signed == nil || signed.Key == key || ca.Succeeds(f.Parts, signed.Key) {
 		return err
 	}
 	history, err := signer.History()
@@ -91,29 +91,4 @@ func (f *File) refuseOutdated(signer *ca.Organisation, holder string) error {
 			"%x", holder, key)
 	}
 	return fail.Exists("the organisation has signed another identity key than that in "+f.out.Path, hint)
-}
-
-// findWaitingName returns the signed name from a backup or the cluster that nobody has confirmed yet, or nil.
-func findWaitingName(signer *ca.Organisation, name string) (*org.Statement, error) {
-	waiting, _, err := signer.Unconfirmed()
-	for _, s := range waiting {
-		if s.Kind == org.Name && s.Subject == name {
-			return s, nil
-		}
-	}
-	return nil, err
-}
-
-const whereKeyIs = "run this where the organisation's key is: "
-
-// adviseSigning says how a name gets into the organisation's register.
-func adviseSigning(signer *ca.Organisation, name string, key [32]byte) string {
-	sign := fmt.Sprintf("sealmq org sign %s %x", name, key)
-	switch waiting, _ := findWaitingName(signer, name); {
-	case waiting != nil:
-		return "the name is from a backup or the cluster. Confirm it with sealmq org adopt, and run this command again"
-	case signer.CanSign():
-		return "if this is the newest key of " + name + ", sign it in place of any other: " + sign
-	}
-	return "to sign this key in place of any other, " + whereKeyIs + sign
 }

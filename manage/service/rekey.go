@@ -101,8 +101,8 @@ func newInterruptedRekeyError(path string) error {
 		"rekey", path)
 }
 
-// settleLaterKey says how to finish a change of the file's key that has begun. It takes a prepared key out of use if
-// that is among the revoked ones, because a switch to it would close the mailboxes. c may be nil.
+// settleLaterKey returns an error of [fail.Unfinished] if a change of the file's key has begun. It takes a prepared key
+// out of use if that is among the revoked ones, because a switch to it would close the mailboxes. c may be nil.
 func (u Update) settleLaterKey(ctx context.Context, c *client.Client, revoked [][32]byte) error {
 	part, key, found := rekey.FindLaterKey(u.Parts)
 	if !found {
@@ -115,11 +115,13 @@ func (u Update) settleLaterKey(ctx context.Context, c *client.Client, revoked []
 	begun := part == credentials.NextIdentity || isInUse(ctx, c, key)
 	switch isRevoked := slices.Contains(revoked, key); {
 	case begun && isRevoked:
-		u.say("warning: an unfinished change leads to a revoked key. Replace all keys: sealmq service update %s "+
-			"--stolen", file)
+		return fail.Unfinished("replace all keys: sealmq service update "+file+" --stolen",
+			"the file is updated, but an unfinished change leads to a revoked key")
 	case begun:
-		u.say("warning: the change to the key %s is unfinished, so that key is not signed. Finish it, and run this "+
-			"command again: sealmq --context %s %s", envelope.Fingerprint(key), file, finish)
+		return fail.Unfinished(
+			"finish replacing the key, and run this command again: sealmq --context "+file+" "+finish,
+			"the file is updated, but the change to the key %s is unfinished, so that key is not signed",
+			envelope.Fingerprint(key))
 	case isRevoked:
 		u.say("the prepared key is revoked too, so a switch needs another one")
 		u.Parts[credentials.FormerKey(key)] = u.Parts[part]

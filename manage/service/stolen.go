@@ -3,7 +3,6 @@ package service
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -16,6 +15,7 @@ import (
 	"github.com/sealmq/sealmq/internal/sys/shell"
 	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/manage/identity"
 	"github.com/sealmq/sealmq/manage/rekey"
 	"github.com/sealmq/sealmq/manage/renewal"
 	"github.com/sealmq/sealmq/wire"
@@ -63,15 +63,9 @@ func (u Update) ReplaceStolen(ctx context.Context, ca string, operator *client.C
 	}
 	var unsigned error
 	if t.signer != nil && !t.signer.CanSign() {
-		unsigned = &fail.Error{Exit: fail.ExitPartial, Code: "partial",
-			Message: "the keys are replaced, but the new identity key is not signed",
-			Hint:    adviseSigning(t.signer, next.Name(), next.PublicKey())}
+		unsigned = identity.NewUnsignedError(t.signer, next.Name(), next.PublicKey())
 	}
-	unclaimed := t.reclaimMailboxes(ctx, connect)
-	if unclaimed != nil && unsigned != nil {
-		t.say("%s", fail.Explain(unsigned).Hint)
-	}
-	return cmp.Or(unclaimed, unsigned)
+	return fail.JoinUnfinished(t.reclaimMailboxes(ctx, connect), unsigned)
 }
 
 // checkFile refuses a file whose keys cannot be replaced, before the service is blocked.
@@ -192,11 +186,11 @@ func (t *stolenKeyReplacement) listMailboxKeys(ctx context.Context) error {
 	return nil
 }
 
-// signIdentityKey has the organisation sign the new key for the service's name, with the former lifetime. It does
-// nothing if the organisation's key is not here.
+// signIdentityKey has the organisation sign the new key for the service's name, with the former lifetime. It only
+// notes the key if the organisation's is not here.
 func (t *stolenKeyReplacement) signIdentityKey(next *envelope.Identity) error {
 	if !t.signer.CanSign() {
-		return nil
+		return t.signer.NoteSuccessorIn(t.Parts)
 	}
 	before, err := t.signer.Name(next.Name())
 	if err != nil {
@@ -250,10 +244,9 @@ func appendMissingKeys(keys [][32]byte, more ...[32]byte) [][32]byte {
 func (t *stolenKeyReplacement) reclaimMailboxes(ctx context.Context,
 	connect func(client.Options) (*client.Client, error)) error {
 	unclaimed := func(reason any) error {
-		return &fail.Error{Exit: fail.ExitPartial, Code: "partial",
-			Message: fmt.Sprintf("the keys are replaced, but the mailboxes take no messages yet: %v", reason),
-			Hint: "deploy the file, and take the mailboxes back on a host of the service: sealmq " +
-				"--context " + shell.Quote(t.out.Path) + " mailbox reclaim --yes"}
+		return fail.Unfinished("deploy the file, and take the mailboxes back on a host of the service: sealmq "+
+			"--context "+shell.Quote(t.out.Path)+" mailbox reclaim --yes",
+			"the keys are replaced, but the mailboxes take no messages yet: %v", reason)
 	}
 	if t.localKeys {
 		return unclaimed("some keep their keys on the service's hosts")

@@ -5,19 +5,16 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"time"
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/credentials"
-	"github.com/sealmq/sealmq/internal/lineage"
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/textfile"
 	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
-	"github.com/sealmq/sealmq/manage/rekey"
+	"github.com/sealmq/sealmq/manage/identity"
 	"github.com/sealmq/sealmq/manage/renewal"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -142,14 +139,15 @@ func (u Update) FromCluster(ctx context.Context, connect func(client.Options) (*
 	if err := u.updateAddressesAndSave(ctx, c); err != nil {
 		return err
 	}
-	return u.settleLaterKey(ctx, c, nil)
+	return cmp.Or(u.settleLaterKey(ctx, c, nil), u.signSuccessor(ctx, nil, c.Principal(), c, false))
 }
 
 // FromCA takes the CAs in a directory and the newest certificate that they have issued for the file's key. With newKey,
 // it replaces that key. It does not connect as the holder, which the nodes would take for a deployment of the file.
 // operator is nil if the cluster is not to be contacted.
 //
-// A key that it replaces under a block is revoked.
+// A key that it replaces under a block is revoked. If the file is saved, but its identity key stays unsigned, the error
+// is one of [fail.Unfinished].
 func (u Update) FromCA(ctx context.Context, caDir string, operator *client.Client, newKey bool) error {
 	issued, err := u.findIssued(caDir)
 	if err != nil {
@@ -177,10 +175,13 @@ func (u Update) FromCA(ctx context.Context, caDir string, operator *client.Clien
 		}
 	}
 	if issued.Name.Role == pki.Service && (newKey || !issued.Blocked) {
-		err = u.signSuccessor(ctx, caDir, issued.Name.ID, operator, newKey)
+		var signer *ca.Organisation
+		if signer, err = ca.OpenOrganisation(caDir); signer != nil {
+			err = u.signSuccessor(ctx, signer, issued.Name.ID, operator, newKey)
+		}
 	}
 	revoked := u.revokeReplaced(ctx, caDir, operator, plan.WithoutKept(caDir))
-	return cmp.Or(err, u.settleLaterKey(ctx, operator, revoked))
+	return cmp.Or(u.settleLaterKey(ctx, operator, revoked), err)
 }
 
 // revokeReplaced revokes the keys that were just replaced, if a block covers them, and tells the operator which still
@@ -290,65 +291,22 @@ func (u Update) replaceTLSKey(caDir string, old *ca.Certificate, r pki.Replaceme
 	return old.Retire(caDir)
 }
 
-// signSuccessor has the organisation sign the identity key, if a rekey leads to it from the signed one. newKey
-// says that the TLS key was replaced too, which is no part of a routine rekey.
-func (u Update) signSuccessor(ctx context.Context, caDir, holder string, operator *client.Client, newKey bool) error {
-	signer, err := ca.OpenOrganisation(caDir)
-	if err != nil || !signer.CanSign() || u.Parts[credentials.Lineage] == nil {
-		return err
-	}
-	name, key, sealed, err := envelope.PublicIdentity(u.Parts[credentials.Identity])
-	if err != nil {
-		return err
-	}
-	if name != holder { // Otherwise the file's author could have the key of another service signed.
+// signSuccessor has the organisation sign the identity key of a file that was rekeyed. newKey says that the TLS key was
+// replaced too. signer and c may be nil.
+func (u Update) signSuccessor(ctx context.Context, signer *ca.Organisation, holder string, c *client.Client,
+	newKey bool) error {
+	if u.Parts[credentials.Lineage] == nil {
 		return nil
 	}
-	signed, err := signer.Name(name)
-	if err != nil {
+	name, _, _, err := envelope.PublicIdentity(u.Parts[credentials.Identity])
+	if err != nil || name != holder { // Otherwise the file's author could have the key of another service signed.
 		return err
 	}
-	if signed == nil {
-		return checkUnregistered(signer, name, key)
-	}
-	if signed.Key != key {
-		if sealed || findStepsSince(u.Parts, signed.Key) == nil {
-			return &fail.Error{Exit: fail.ExitPartial, Code: "partial",
-				Message: "the file is updated, but the organisation has signed another identity key",
-				Hint: fmt.Sprintf("if this file has the newest key, sign it in place of the other: sealmq org "+
-					"sign %s %x", name, key)}
-		}
-		routine := !newKey && bytes.Equal(u.Parts[credentials.LastSwitch], rekey.EncodeSwitch(signed.Key, key))
-		if err := signer.NoteRekey(ca.Rekey{Name: name, Next: key, Routine: routine}); err != nil {
-			return err
-		}
-		if signed, err = signer.SignName(name, key, signed.Until.Sub(signed.Issued)); err != nil {
-			return err
+	successor := identity.Successor{Parts: u.Parts, Signer: signer}
+	if c != nil {
+		successor.Ask = func(ctx context.Context, request func(context.Context, *client.Client) error) error {
+			return request(ctx, c)
 		}
 	}
-	if operator == nil || time.Now().After(signed.Until) {
-		return nil
-	}
-	return renewal.GiveStatements(ctx, operator, signer, ca.Encode(signed))
-}
-
-// checkUnregistered returns an error for the key of a name that the register lacks, unless the name was withdrawn or a
-// restored backup has it with that key.
-func checkUnregistered(signer *ca.Organisation, name string, key [32]byte) error {
-	waiting, err := findWaitingName(signer, name)
-	if err != nil || waiting == nil && signer.WasWithdrawn(name) || waiting != nil && waiting.Key == key {
-		return err
-	}
-	return &fail.Error{Exit: fail.ExitPartial, Code: "partial",
-		Message: "the file is updated, but its identity key is not signed", Hint: adviseSigning(signer, name, key)}
-}
-
-// findStepsSince returns the rekeys that lead from a former key to that of a file, or nil if none do.
-func findStepsSince(parts credentials.Files, former [32]byte) []lineage.Step {
-	id, err := envelope.ParseIdentity(parts[credentials.Identity])
-	if err != nil || id.UnmarshalFormer(parts[credentials.Lineage]) != nil {
-		return nil
-	}
-	l, _ := lineage.Verify(id.Lineage(), id.PublicKey())
-	return l.Since(former)
+	return successor.Sign(ctx, !newKey)
 }

@@ -152,7 +152,7 @@ func (o operator) testUpdatedSecret() {
 		kubectl apply -f docs/deploy/kubernetes-sidecar.yaml`)
 	o.await("kubectl get deployment shop", "2/2")
 	o.await(callSidecar("PUT", "shop.in"), "")
-	o.run("sealmq --context shop.yaml id rekey --yes; kubectl apply --server-side -f shop.yaml")
+	o.run("sealmq --context shop.yaml id rekey --yes --ca cluster/ca; kubectl apply --server-side -f shop.yaml")
 	o.run(billing + "send shop.in hello")
 	o.await(callSidecar("POST", "shop.in/receive"), `"sender":"billing"`)
 

@@ -159,7 +159,7 @@ func (c *cluster) storeLettersOfFormerSenders() {
 	c.commandAs("rekeyed", "mailbox create rekeyed")
 	c.commandAs("shop", "send rekeyed before-the-rekey")
 	c.commandAs("rekeyed", "id rekey --yes")
-	c.commands("service update $TREE/rekeyed.creds", "id new replaced --replace",
+	c.commands("service update $TREE/rekeyed.creds", "id new replaced --replace --yes",
 		"metadata erase erased --confirm erased", "service rm removed --yes")
 	must(c.t, os.WriteFile(filepath.Join(c.Dir, passphraseFile), []byte("a passphrase for tests only\n"), 0o600))
 	c.commandAs("rekeyed", "id passphrase --new $TREE/pass")

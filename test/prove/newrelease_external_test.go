@@ -200,7 +200,7 @@ func (c *cluster) storeMovedOwner() {
 	c.commandAs("shop", "send moved to-former")
 	c.commandAs("former", "mailbox rm moved --yes")
 	c.command("service rm former --yes")
-	c.addService("present", "--owns moved")
+	c.addService("present", "--owns moved --yes")
 	c.commandAs("present", "mailbox create moved")
 	c.commandAs("shop", "send moved to-present")
 }

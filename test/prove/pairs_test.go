@@ -82,7 +82,7 @@ func TestClientsUpgradeFirstOrLast(t *testing.T) {
 	exchange("new nodes, a new key after a block")
 
 	must(t, os.RemoveAll(filepath.Join(dir, "id", "billing")))
-	newer.commands("id new billing --replace")
+	newer.commands("id new billing --replace --yes")
 	for _, by := range clients {
 		if said := refused(by, "--as shop send billing.older no"); !strings.Contains(said, "trust accept") {
 			t.Errorf("to an identity that nobody has accepted: %s", said)

@@ -252,7 +252,7 @@ func (c *cluster) useLevel6(prefix string) {
 			"mailbox set "+name+" ttl=14d --prolong")
 	}
 	c.replaceStolenKeys(stolen)
-	c.commands("id new "+lost+" --replace", "--as "+lost+" mailbox create --ensure "+lost)
+	c.commands("id new "+lost+" --replace --yes", "--as "+lost+" mailbox create --ensure "+lost)
 
 	questions, answers := prefix+".questions", prefix+".answers"
 	c.command("--as prove mailbox create " + questions + " " + answers)

@@ -105,7 +105,7 @@ var arrows = map[string][]string{
 	"cmd/internal/clidoc":  {"bench", "manage/api"},
 	"cmd/internal/clitest": {}, // only tests import it
 	"cmd/internal/command/access": {
-		"cmd/internal/cli", "manage/access", "manage/identity", "manage/organisation", "manage/service",
+		"cmd/internal/cli", "manage/access", "manage/organisation", "manage/service",
 	},
 	"cmd/internal/command/backup":     {"cmd/internal/cli", "manage/restore", "manage/undo", "web/account"},
 	"cmd/internal/command/bench":      {"cmd/internal/command/node", "cmd/internal/command/sidecar"},
@@ -189,7 +189,7 @@ var arrows = map[string][]string{
 	},
 	"manage/fail":     {"client", "internal/nodeerr", "manage/ca"},
 	"manage/finish":   {"manage/organisation", "manage/restore"},
-	"manage/identity": {"manage/provision"},
+	"manage/identity": {"manage/provision", "manage/rekey"},
 	"manage/kube":     {},
 	"manage/local": {
 		"broker", "envelope", "internal/credentials", "internal/pki", "manage/ca",
@@ -205,7 +205,7 @@ var arrows = map[string][]string{
 	"manage/report":          {"manage/ops"},
 	"manage/restore":         {"manage/nodes", "manage/restore/rebuild"},
 	"manage/restore/rebuild": {"manage/local"},
-	"manage/service":         {"manage/kube", "manage/ops", "manage/provision", "manage/rekey"},
+	"manage/service":         {"manage/identity", "manage/kube", "manage/ops"},
 	"manage/tree":            {"internal/pki"},
 	"manage/undo":            {"broker/server", "internal/export"},
 

@@ -48,6 +48,7 @@ func (v *visit) warn(format string, args ...any) {
 func (v *visit) access() ops.Access {
 	return ops.Access{
 		Client: v.Client, Say: v.warn, Alert: func(text string) { v.warn("%s", text) },
+		Leave:  func(part error) { v.warn("warning: %v", part) },
 		Issued: func() map[string]time.Time { return nil },
 	}
 }

@@ -79,7 +79,8 @@ class Cluster:
         path = self._directory / f"{name}.creds"
         patterns = [f"--owns={p}" for p in _list_patterns(owns)] + [f"--sends={p}" for p in _list_patterns(sends)]
         if patterns or not path.exists():
-            self.run("service", "add", f"--out={path}", *patterns, "--", name)
+            # Services of different tests may own the same mailboxes.
+            self.run("service", "add", "--yes", f"--out={path}", *patterns, "--", name)
         return path
 
     def connect(

@@ -1,4 +1,5 @@
 // Real nodes on loopback, each a process, and the Go command line. TEST_SEALMQ names another build of the program.
+import assert from 'node:assert/strict'
 import { execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { cpSync, existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
@@ -69,6 +70,10 @@ export class Cluster {
   }
   go(words) {
     return sealmq(words, this.dir, this.context)
+  }
+  /** Runs a command that must exit with 9. With the context '', it cannot reach the organisation's key. */
+  async unfinished(words, context = this.context) {
+    await assert.rejects(sealmq(words, this.dir, context), { code: 9 })
   }
   async json(words) {
     return (await this.go(`${words} -o json`))

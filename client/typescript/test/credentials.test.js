@@ -103,7 +103,7 @@ test('a running client follows a Secret through a rekey, a new TLS key and a blo
   for (const box of ['named', 'any.one']) await billing.send(box, 'before')
   await until(() => got.length === 2)
 
-  await cluster.go('--context billing id rekey --yes')
+  await cluster.unfinished('--context billing id rekey --yes', '')
   const late = await start(t, join(dir, 'credentials'))
   work(late, 'late')
   await assert.rejects(late.receive('late'), { code: 'key_changed', hint: /Deploy/ })
@@ -126,9 +126,9 @@ test('a running client follows a Secret through a rekey, a new TLS key and a blo
 
 test('a prepared file works through the switch, and after a rollback', async (t) => {
   const [dir, got] = [scratch(), []]
-  await cluster.go('service add plan --owns plan.> --out plan')
+  await cluster.go('service add plan --owns plan.> --out plan --yes')
   await cluster.go('service add job --out job')
-  await cluster.go('--context job id rekey --yes')
+  await cluster.unfinished('--context job id rekey --yes', '')
   const first = textOf('plan')
   mountSecret(dir, { credentials: first })
   const mounted = await start(t, join(dir, 'credentials'))
@@ -147,7 +147,7 @@ test('a prepared file works through the switch, and after a rollback', async (t)
   await until(async () => (await variable.showMailbox('plan.large')).bytes > 0)
 
   for (const name of ['plan', 'job']) {
-    await cluster.go(`--context ${name} id rekey --switch --yes`)
+    await cluster.unfinished(`--context ${name} id rekey --switch --yes`, '')
     await cluster.go(`service update ${name}`)
   }
   const job = await start(t, { credentialsText: preparedJob })
@@ -172,12 +172,12 @@ test('a prepared file works through the switch, and after a rollback', async (t)
 })
 
 test('a sender waits for an unfinished switch, which a program with the prepared file finishes', async (t) => {
-  await cluster.go('service add half --owns half.> --out half')
+  await cluster.go('service add half --owns half.> --out half --yes')
   await cluster.go('--context half mailbox create half.done')
   const outdated = await start(t, { credentialsText: textOf('half') })
   await cluster.go('--context half id rekey --prepare')
   const prepared = textOf('half')
-  await cluster.go('--context half id rekey --switch --yes')
+  await cluster.unfinished('--context half id rekey --switch --yes', '')
   for (const box of ['half.left', 'half.idle']) await outdated.ensureMailbox(box) // They have the former key.
   await outdated.send('half.idle', 'waiting')
   await outdated.close()
@@ -208,11 +208,11 @@ function withPart(text, name, content) {
 
 // Version 0.5.0 made the new key of --stolen a sibling of the prepared one, which it saved as a former key.
 test('a service opens the jobs of a saved key that is not in its lineage', async (t) => {
-  await cluster.go('service add sibling --owns sibling --out sibling')
+  await cluster.go('service add sibling --owns sibling --out sibling --yes')
   await cluster.go('--context sibling mailbox create sibling')
   writeFileSync(cluster.path('switched'), textOf('sibling'), { mode: 0o600 })
   await cluster.go('--context switched id rekey --prepare')
-  await cluster.go('--context switched id rekey --switch --yes')
+  await cluster.unfinished('--context switched id rekey --switch --yes', '')
   await cluster.go('--context switched send sibling job')
   const key = (await cluster.go('--context switched id show --key')).trim()
   await cluster.go('service update sibling --stolen')
@@ -227,10 +227,10 @@ test('a service opens the jobs of a saved key that is not in its lineage', async
 })
 
 test('mail opens when the lost file turns up', async (t) => {
-  await cluster.go('service add lost --owns lost --out lost')
+  await cluster.go('service add lost --owns lost --out lost --yes')
   await cluster.go('--context lost mailbox create lost')
   await cluster.go('--context shop send lost waiting')
-  await cluster.go('id new lost --replace')
+  await cluster.go('id new lost --replace --yes')
   await cluster.go('id pack lost --out replaced')
   await (await start(t, cluster.path('replaced'))).setMailbox('lost', { ttl: 20 * 86_400_000 }) // It puts a keyring.
   await cluster.go('--context replaced mailbox reclaim --former-key lost --yes')
@@ -238,13 +238,13 @@ test('mail opens when the lost file turns up', async (t) => {
 })
 
 test('a running sender leaves the key of a thief who has rekeyed first', async (t) => {
-  await cluster.go('service add robbed --owns robbed --out robbed')
+  await cluster.go('service add robbed --owns robbed --out robbed --yes')
   await cluster.go('--context robbed mailbox create robbed')
   await sleep(1000) // A pin has its time in seconds, and must be newer than the signed name.
   const shop = await start(t, { credentialsText: textOf('shop') })
   await shop.send('robbed', 'before')
   writeFileSync(cluster.path('copy'), textOf('robbed'), { mode: 0o600 })
-  await cluster.go('--context copy id rekey --yes')
+  await cluster.unfinished('--context copy id rekey --yes', '')
   await shop.send('robbed', 'to the thief')
   await cluster.go('service update robbed --stolen')
   await cluster.go('--context robbed mailbox discard robbed --yes')
@@ -262,7 +262,7 @@ test('a running receiver follows the successor that the organisation has chosen'
   const got = []
   shop.work('forks', (m) => void got.push(m.text()))
   for (const file of ['twice', 'rolled-back']) {
-    await cluster.go(`--context ${file} id rekey --yes`)
+    await cluster.unfinished(`--context ${file} id rekey --yes`, '')
     await cluster.go(`--context ${file} send forks ${file}`)
     const isSeen = (pin) => pin.name === 'twice' && pin.blocked === (file === 'rolled-back')
     await until(async () => (await shop.pins.list()).some(isSeen))

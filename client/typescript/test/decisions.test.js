@@ -73,12 +73,12 @@ test('a keyring that returns after a replacement makes no mail look forged', asy
   cpSync(cluster.path('c/id/ann/keyring'), early, { recursive: true })
   const [signer, aside] = [cluster.path('c/ca/org.key'), cluster.path('org.key')]
   renameSync(signer, aside) // The next key stays unsigned.
-  await cluster.go('--as ann id rekey --yes')
+  await cluster.unfinished('--as ann id rekey --yes')
   renameSync(aside, signer)
   await cluster.go('--as ann mailbox create unsigned')
   await sam.send('unsigned', 'genuine')
   renameSync(cluster.path('c/id/ann'), cluster.path('lost'))
-  await cluster.go('id new ann --replace')
+  await cluster.go('id new ann --replace --yes')
   for (const from of [cluster.path('lost/keyring'), early])
     cpSync(from, cluster.path('c/id/ann/keyring'), { recursive: true })
   const ann = await cluster.client('ann')

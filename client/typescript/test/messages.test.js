@@ -396,7 +396,7 @@ test('mistakes fail alone, and say what to do', async () => {
 })
 
 test('the examples run, and end by themselves', async () => {
-  await cluster.go('service add billing --owns billing.> --out billing.creds')
+  await cluster.go('service add billing --owns billing.> --out billing.creds --yes')
   await cluster.go('service add shop --sends billing.orders --out shop.creds')
   function example(name, service) {
     const env = { ...process.env, SEALMQ_CONTEXT: cluster.path(`${service}.creds`) }

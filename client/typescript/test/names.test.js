@@ -49,7 +49,7 @@ function changeReplies(t, name, change) {
 // The grant of the cluster has signed a title for every name and mailbox.
 await cluster.go('org withdraw * >')
 await withoutKey(async () => {
-  for (const name of ['stray', 'known']) await cluster.identity(name)
+  for (const name of ['stray', 'known']) await cluster.unfinished(`id new ${name}`)
 })
 const [ann, bob, cat] = [await cluster.client('ann'), await service('bob'), await service('cat', 'news.cat')]
 const [stray, known] = [await service('stray', 'news.stray'), await cluster.client('known')]
@@ -150,7 +150,7 @@ test('a list of subscribers counts for nothing without the statements', async (t
 })
 
 test('another organisation is the only authority for its scope', async () => {
-  await withoutKey(() => cluster.go('grant add lab.a manage lab.>'))
+  await withoutKey(() => cluster.unfinished('grant add lab.a manage lab.>'))
   const lab = await service('lab.a', 'lab.a.in')
   await cluster.go('org title lab.a lab.>')
   await cluster.go('org init --ca partner')
@@ -260,7 +260,8 @@ test('a statement that is damaged or has expired signs nothing', async (t) => {
 })
 
 test('the pin follows a new key that the organisation signs, and the old key becomes a former one', async () => {
-  await cluster.go('id new ann --replace --dir other --ca c/ca --yes')
+  await cluster.unfinished('id new ann --dir other --ca c/ca --yes')
+  await cluster.go(`org sign ann ${(await cluster.go('id show ann --dir other --key')).trim()}`)
   renameSync(cluster.path('other/ann'), file('ann-new'))
   const moved = []
   bob.on('newKey', (name) => moved.push(name))

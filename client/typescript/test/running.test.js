@@ -15,7 +15,7 @@ const receive = () => cluster.go('--as ann recv ann.in --wait 30s')
 
 function replace(name) {
   rmSync(cluster.path(`c/id/${name}`), { recursive: true })
-  return cluster.go(`id new ${name} --replace`)
+  return cluster.go(`id new ${name} --replace --yes`)
 }
 
 test('a running sender follows a longer TTL and a replaced owner', async () => {
@@ -43,7 +43,7 @@ test("a running publisher follows a subscriber's replaced key", async () => {
 
 test('a replaced key sends until its overlap ends', async (t) => {
   const earlier = cluster.host('sam', 'earlier')
-  await replace('sam')
+  await cluster.go('--as sam id rekey --yes')
   const outdated = await cluster.client(earlier)
   await outdated.send('ann.in', 'in time')
   assert.match(await receive(), /^in time/)

@@ -57,7 +57,8 @@ test('the messages and receipts of an erased name open without pins', async () =
 test('after a block or an acceptance, the old key needs consent, in both languages', async () => {
   await leaveLetter('sam')
   const old = await keyOf('sam')
-  await cluster.go('id new sam --replace --dir other --ca c/ca --yes')
+  await cluster.unfinished('id new sam --dir other --ca c/ca --yes')
+  await cluster.go(`org sign sam ${(await cluster.go('id show sam --dir other --key')).trim()}`)
   renameSync(cluster.path('other/sam'), cluster.path('c/id/sam2'))
   await (await cluster.client('sam2')).send('from.sam', 'new')
   assert.deepEqual(await replay(ann, 'from.sam'), ['former false', 'new true'])

@@ -11,14 +11,15 @@ import (
 
 // Access returns the operations that change who may do what.
 func (a *App) Access(c *client.Client) ops.Access {
-	return ops.Access{Client: c, Say: a.Out.Say, Alert: a.Out.Line, Issued: func() map[string]time.Time {
+	issued := func() map[string]time.Time {
 		caDir, err := a.CADir("")
 		if err != nil {
 			return nil
 		}
 		all, _ := ca.Certificates(caDir) // A file that cannot be read proves no name.
 		return NewestIssued(all, c.Cluster())
-	}}
+	}
+	return ops.Access{Client: c, Say: a.Out.Say, Alert: a.Out.Line, Leave: a.Leave, Issued: issued}
 }
 
 // NewestIssued returns when the newest of the certificates was issued, for each principal of a cluster.

@@ -48,6 +48,7 @@ type Output struct {
 	mu       sync.Mutex // keeps lines of several goroutines apart; a leaf
 	progress int        // the number of rows at the end of stderr that show progress, and must be wiped
 	lastStep string
+	left     []error // the parts of the job that are not done; see [App.Leave]
 }
 
 // NewOutput returns an Output that writes text to the given streams.

@@ -109,7 +109,7 @@ var commands = map[string]command{
 		line:   "sealmq service apply access.toml --yes",
 	},
 	"service update rekeyed": {
-		before: []string{"sealmq --context billing.creds id rekey --yes"},
+		before: []string{"SEALMQ_CONTEXT= sealmq --context billing.creds id rekey --yes || test $? = 9"},
 		line:   "sealmq service update billing.creds",
 	},
 	"service update new key": {line: "sealmq service update billing.creds --new-key"},

@@ -170,9 +170,8 @@ func (r *trial) tryOutage(o outage) (calls int, savedNothing bool) {
 	state := r.listState()
 	changes := append(subtract(state, r.state), subtract(r.state, state)...)
 	if len(changes) == 0 {
-		// "org adopt" only warns, because it can confirm what was listed earlier.
-		isExpected := failed.exit == fail.ExitUnreachable || failed.exit == 0 && strings.Contains(r.line, "org adopt")
-		if !isExpected || !strings.Contains(failed.stderr, complaint) || r.findCure(failed.stderr) == nil {
+		isReported := failed.exit == fail.ExitUnreachable && strings.Contains(failed.stderr, complaint)
+		if !isReported || r.findCure(failed.stderr) == nil {
 			r.t.Errorf("it has done nothing, but does not report an unreachable HSM")
 		}
 		return calls, true

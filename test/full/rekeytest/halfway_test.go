@@ -11,6 +11,7 @@ import (
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/credentials"
 	"github.com/sealmq/sealmq/internal/lineage"
+	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/rekey"
 	"github.com/sealmq/sealmq/test/harness"
 	"github.com/sealmq/sealmq/test/sim/bubble"
@@ -109,8 +110,11 @@ func TestOtherProgramsTakeOverNothing(t *testing.T) {
 func TestUpdateSaysToRepeatTheSwitch(t *testing.T) {
 	advises := func(s *site) bool {
 		run := s.runCommand(update, never)
-		s.ok(run.err)
-		return strings.Contains(strings.Join(run.said, "\n"), "id rekey --switch")
+		if !fail.IsUnfinished(run.err) {
+			s.ok(run.err)
+			return false
+		}
+		return strings.Contains(fail.Explain(run.err).Hint, "id rekey --switch")
 	}
 	runHalfSwitched(t, func(s *site) {
 		if !advises(s) {

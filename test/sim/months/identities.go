@@ -239,10 +239,29 @@ func (r *run) renew() {
 		LoadContext: func() (*client.Context, error) { return client.LoadContext(tree.ContextFile(r.world.Dir)) },
 	}
 	report, err := command.Run(r.ctx, nil)
+	if err == nil && r.signReplacedKeys(report.Failed) {
+		r.renew()
+		return
+	}
 	if err == nil && len(report.Failed) > 0 {
 		err = fmt.Errorf("%s: %w", report.Failed[0].Name, report.Failed[0].Err)
 	}
 	r.must("renew the certificates", err)
+}
+
+// signReplacedKeys signs the new key of each service whose former key a renewal has refused to extend, as its error
+// advises. It reports whether it has signed one.
+func (r *run) signReplacedKeys(failed []renewal.Failure) (signed bool) {
+	for _, f := range failed {
+		replaced, is := errors.AsType[*renewal.ReplacedError](f.Err)
+		for _, s := range r.senders {
+			if is && s.Name == replaced.Signed.Subject {
+				r.signKey(s)
+				signed = true
+			}
+		}
+	}
+	return signed
 }
 
 func (r *run) grantTitle(s *service) {

@@ -110,7 +110,9 @@ func newAddressList(a *cli.App) *cobra.Command {
 				return fail.NeedsAdmin(c, err)
 			}
 			for _, name := range args {
-				a.Access(c).WarnIfUnknown(ctx, name)
+				if unknown := a.Access(c).CheckKnown(ctx, name, ""); unknown != nil {
+					a.Out.Say("warning: %v", unknown)
+				}
 				rules = slices.DeleteFunc(rules, func(r admin.AddressRule) bool { return !r.Covers(name) })
 			}
 			if len(rules) == 0 {

@@ -26,7 +26,8 @@ certificate was stolen, renew it first and then block your own name. That revoke
 certificates older than the one you are using.
 
 If NAME has no grant, mailbox, connection or certificate, it may be mistyped. The command
-blocks it and prints a warning. Grants to a pattern do not count for this check.
+blocks it, and exits with 9 unless you add --yes. Grants to a pattern do not count for this
+check, and the usual names of operators and jobs, such as viewer/verify, are exempt.
 
 NAME can also be viewer/NAME; person/NAME, who then cannot sign in; or issuer/NAME, which
 ends the access of everybody who has signed in there.
@@ -42,7 +43,7 @@ func NewBlockCommand(a *cli.App) *cobra.Command {
 		Example: `  sealmq --as admin block billing
   sealmq --as admin block ls`,
 		RunE: a.Run(func(ctx context.Context, c *client.Client, args []string) error {
-			return block(ctx, a, c, args[0], "", a.Out.Document)
+			return a.LeaveUnfinished(block(ctx, a, c, args[0], "", a.Out.Document))
 		}),
 	}
 	c.AddCommand(newBlockList(a))
@@ -87,7 +88,8 @@ func blockWithPlan(ctx context.Context, a *cli.App, c *client.Client, name, caDi
 func noteHere(a *cli.App, caDir string, note func(*ca.Register) error) {
 	if caDir, err := a.CADir(caDir); err == nil && ca.HasAuthorities(caDir) {
 		if err := note(ca.OpenRegister(caDir)); err != nil {
-			a.Out.Line("warning: could not note the change beside the CAs: " + err.Error())
+			a.Leave(fail.UnfinishedBy(err, "correct that, and run this command again",
+				"the cluster has the change, but it is not noted beside the CAs"))
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"os"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -17,6 +18,7 @@ import (
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/provision"
 	"github.com/sealmq/sealmq/manage/renewal"
+	"github.com/sealmq/sealmq/manage/tree"
 )
 
 const renewHelp = `Renews TLS certificates, which expire after a year by default. Run it at least twice a
@@ -43,6 +45,10 @@ or a name with mailboxes has none here. A name that has only grants causes a war
 So does a signed name or title that only the cluster has, and once it is due, the exit code
 is 9. Confirm it with "sealmq org adopt".
 
+The exit code is also 9 if a name or a title in use has less than 60 days left and the
+organisation's key is not here, or if a name is due whose key was replaced by a rekey that
+nobody has signed. Such a key is never extended.
+
 A certificate keeps its lifetime unless you set --lifetime. A service or operator
 certificate with a lifetime of less than a year is temporary. It is renewed only if you
 pass it as an argument, or if it has not expired and --lifetime equals its lifetime.
@@ -54,8 +60,8 @@ does so within a minute, a service within a day, an operator with the next comma
 monitor with "sealmq id fetch". Blocked certificates are not renewed.
 
 Nodes and services can fetch a renewal after their certificate has expired. All others
-can do so only if you have marked them with --unattended, which later renewals keep. A job
-with read-only files needs that mark. --unattended=false removes it.
+can do so only with the mark --unattended, which later renewals keep. A job with read-only
+files needs that mark, and new monitors and verifiers have it. --unattended=false removes it.
 
 --retire stops the renewals and expiry warnings for a certificate, which keeps working
 until it expires. To undo this, renew the certificate by passing its file.
@@ -109,6 +115,9 @@ func NewRenewCommand(a *cli.App) *cobra.Command {
 				return err
 			}
 			d, err := provision.Renew(cmd.Context(), withApp(r, a), args)
+			if d != nil && len(args) > 0 && !r.Retire {
+				a.Leave(checkNotBlocked(d.Items))
+			}
 			if d != nil {
 				return cmp.Or(a.Out.Document(d), err)
 			}
@@ -127,6 +136,20 @@ func NewRenewCommand(a *cli.App) *cobra.Command {
 	return c
 }
 
+// checkNotBlocked returns an error for each name whose renewal was asked for, if all its certificates are blocked.
+func checkNotBlocked(items []api.CertificateItem) error {
+	var blocked []error
+	for i, item := range items {
+		outweighs := func(other api.CertificateItem) bool { return other.Name == item.Name && !other.Blocked }
+		if item.Blocked && !slices.ContainsFunc(items, outweighs) && (i == 0 || items[i-1].Name != item.Name) {
+			blocked = append(blocked, fail.Unfinished("after a theft, replace its key with sealmq renew --new-keys "+
+				item.Name+", or sealmq service update FILE --new-key. Otherwise first run: sealmq unblock "+item.Name,
+				"%s is blocked, so it was not renewed", item.Name))
+		}
+	}
+	return fail.JoinUnfinished(blocked...)
+}
+
 const unattendedUsage = "let a job or a monitor fetch renewals even after its certificate has expired"
 
 // withApp gives a renewal the timeout, the output and the context of this invocation, and returns it.
@@ -137,6 +160,13 @@ func withApp(r *renewal.Renewal, a *cli.App) *renewal.Renewal {
 		c, err := a.LoadContext()
 		return c, fail.WithHint(err,
 			"a context is required to find the nodes. To write local files only, add --offline")
+	}
+	r.ConnectOperator = func(ctx context.Context) (*client.Client, error) {
+		path := tree.ContextFile(tree.OfCA(r.CA))
+		if _, err := os.Stat(path); err != nil || a.As != "" {
+			return a.Connect(ctx)
+		}
+		return client.Connect(ctx, client.FromContext(path))
 	}
 	return r
 }

@@ -2,8 +2,6 @@ package access
 
 import (
 	"context"
-	"errors"
-	"os"
 	"path/filepath"
 
 	"github.com/spf13/cobra"
@@ -18,8 +16,6 @@ import (
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
-	"github.com/sealmq/sealmq/manage/ops"
-	"github.com/sealmq/sealmq/manage/renewal"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -81,7 +77,8 @@ func newGrantAdd(a *cli.App) *cobra.Command {
 			}
 			warnNoService(a, args[0])
 			return a.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				if _, err := reviewProposal(ctx, a, c, "", proposeGrant(args[0], actions, args[2])); err != nil {
+				review, err := reviewProposal(ctx, a, c, "", proposeGrant(args[0], actions, args[2]))
+				if err != nil {
 					return err
 				}
 				ctx, cancel := a.Request(ctx)
@@ -94,8 +91,9 @@ func newGrantAdd(a *cli.App) *cobra.Command {
 				if err != nil {
 					return fail.HintOn(client.CodePermissionDenied, err, advice.AsOperator)
 				}
+				a.Leave(review.Unknown)
 				if org.CreatesMailboxes(actions) {
-					signTitle(ctx, a, c, args[0], args[2])
+					a.Leave(entitleGrantee(ctx, a, c, args[0], args[2]))
 				}
 				return a.Out.Document(api.GrantOf("Grant", g))
 			})
@@ -107,9 +105,10 @@ func newGrantAdd(a *cli.App) *cobra.Command {
 }
 
 func proposeGrant(subject string, actions wire.Actions, resource string) access.Proposal {
-	p := access.Proposal{Subject: subject}
+	p := access.Proposal{Subject: subject, Undo: "remove this grant with sealmq grant rm ID"}
 	if org.CreatesMailboxes(actions) {
 		p.Owns = []string{resource}
+		p.Undo += " and remove its title with sealmq org withdraw NAME"
 	}
 	if actions&wire.ActionSend != 0 {
 		p.Sends = []string{resource}
@@ -127,37 +126,13 @@ func signerHere(a *cli.App) *ca.Organisation {
 	return signer
 }
 
-// signTitle signs the title for a grant that was made, or says how to. subject and resource are what the user has
-// typed, never what the cluster has answered.
-func signTitle(ctx context.Context, a *cli.App, c *client.Client, subject, resource string) {
-	caDir, _ := a.CADir("")
-	signer, err := ca.OpenOrganisation(caDir)
-	if _, noCAs := os.Stat(pki.KeyFile(caDir, pki.Client)); signer == nil && err == nil && noCAs == nil {
-		return // The cluster has no organisation.
-	}
-	if signer.CanSign() {
-		var statements [][]byte
-		if statements, err = signer.SignGrant(subject, wire.ActionManage, resource); err == nil {
-			err = renewal.GiveStatements(ctx, c, signer, statements)
-			if err == nil {
-				return
-			}
-			if !errors.Is(err, ca.ErrTooManyTitles) {
-				a.Out.Say("the title is signed, but not uploaded: %s. Upload it with: sealmq org renew",
-					fail.Explain(err).Message)
-				return
-			}
-		}
-	}
-	if errors.Is(err, ca.ErrTooManyTitles) {
-		a.Out.Say("warning: the grant has no title: %v\n  %s", err, fail.Explain(err).Hint)
-		return
-	}
+// entitleGrantee signs the title for a grant that was made, if it needs one. It returns what is left to do.
+func entitleGrantee(ctx context.Context, a *cli.App, c *client.Client, subject, resource string) error {
+	ownership, err := readOwnership(ctx, a, c, "")
 	if err != nil {
-		a.Out.Say("cannot sign the title: %v", err)
+		return fail.UnfinishedBy(err, "then run this command again", "the grant is made, but has no title yet")
 	}
-	a.Out.Say("to sign the ownership, run this where the organisation's key is: %s",
-		ops.TitleCommand(subject, resource))
+	return ownership.EntitleGrantee(ctx, subject, resource)
 }
 
 // warnNoService says so if the identity of a name on this machine is one that grants do nothing for.
@@ -232,7 +207,14 @@ func newGrantRemove(a *cli.App) *cobra.Command {
 
 const grantTitleHelp = `For a manage or admin grant, the organisation's key also signs a title, which tells senders
 that the service may own these mailboxes. If the key is not on this machine, the grant is
-made, and the command prints how to sign. The title outlasts the grant: see "sealmq org".`
+made, and the command prints how to sign and exits with 9. The title outlasts the grant: see
+"sealmq org".
+
+A grant never signs a title that overlaps another service's. Its holder can manage those
+mailboxes, but cannot become their reader.
+
+A grant for a name that no service has is made too, but the exit code is 9 unless you add
+--yes.`
 
 const grantLimitsHelp = `--rate and --bytes add a rate limit to a send grant. The limit applies to each matching
 service separately, across all mailboxes that the grant covers, even if another grant

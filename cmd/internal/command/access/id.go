@@ -4,6 +4,7 @@ package access
 import (
 	"context"
 	"errors"
+	"os"
 	"path/filepath"
 	"time"
 
@@ -11,7 +12,6 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
-	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/passphrase"
 	"github.com/sealmq/sealmq/manage/api"
@@ -20,9 +20,6 @@ import (
 	"github.com/sealmq/sealmq/manage/identity"
 	"github.com/sealmq/sealmq/manage/parse"
 	"github.com/sealmq/sealmq/manage/provision"
-	"github.com/sealmq/sealmq/manage/rekey"
-	"github.com/sealmq/sealmq/manage/renewal"
-	"github.com/sealmq/sealmq/manage/service"
 	"github.com/sealmq/sealmq/manage/tree"
 )
 
@@ -67,23 +64,22 @@ select another with --as. To create a service with one command and one file, see
 "sealmq service add".`
 
 const idNewHelp = `Creates an identity in a directory, such as an operator or a monitor. For a service, use
-"sealmq service add". If a service has the name already, the command warns, and asks if it
-runs on a terminal.
+"sealmq service add". If a service has the name already, the command exits with 6, unless
+you add --yes.
 
 The command also issues the TLS certificate if the cluster's client certificate authority
 (CA) is on this machine, in --ca DIR or next to the context file. The organisation's key
-then signs the name: see "sealmq org".
+then signs the name: see "sealmq org". If it cannot, the exit code is 9.
 
 Otherwise it prints a certificate signing request (CSR). Sign the request with
 "sealmq id sign" on the host that has the CA, and save the certificate as client.crt in
 the identity's directory.
 
-If a service has lost its identity, create a new one with --replace. The new identity
-takes over the mailboxes that belong to NAME. The command first says what they store and
-who is connected, and asks if it runs on a terminal. The stored messages open again only
-if the lost key is found: see "sealmq mailbox reclaim". Senders that do not enforce
-signed names must accept the new key with "sealmq trust accept". If the old identity may
-have been stolen, revoke it first with "sealmq block NAME".`
+If a service has lost its identity, create a new one with --replace. The command first says
+what the mailboxes of NAME store and who is connected, and needs a confirmation or --yes.
+It saves the new identity, revokes the keys of the lost one for good, and takes over the
+mailboxes. If it cannot finish, as without the cluster, it exits with 9: run it again. The
+stored messages open again only if the lost key is found: see "sealmq mailbox reclaim".`
 
 func (i *idCommand) create() *cobra.Command {
 	var roles roleFlags
@@ -93,7 +89,7 @@ func (i *idCommand) create() *cobra.Command {
 	roles.addTo(c)
 	c.Flags().BoolVar(&n.Replace, "replace", false, "take over the mailboxes of a lost identity with the same name")
 	c.Flags().Var((*lifetime)(&n.Lifetime), "lifetime", lifetimeUsage)
-	c.Flags().BoolVar(&n.Unattended, "unattended", false, unattendedUsage)
+	c.Flags().BoolVar(&n.Unattended, "unattended", false, unattendedUsage+"\n(default for --monitor and --verifier)")
 	c.RunE = func(cmd *cobra.Command, args []string) error {
 		parent, ctx, err := i.parent()
 		if err != nil {
@@ -109,10 +105,13 @@ func (i *idCommand) create() *cobra.Command {
 		case n.Role != pki.Service && n.CA == "":
 			return fail.Usage("--%s requires the cluster's CAs: add --ca DIR", n.Role)
 		}
+		if !cmd.Flags().Changed("unattended") {
+			n.Unattended = n.Role == pki.Monitor || n.Role == pki.Verifier // Only programs have these roles.
+		}
 		n.AnnounceCA = n.CA != "" && i.ca == "" && i.dir != ""
-		n.Say, n.Warn, n.Ask, n.AskAsNew = i.Out.Say, i.Out.Line, i.With, i.actAs(n.Name).With
-		n.Renewal = withApp(&renewal.Renewal{CA: n.CA}, i.App)
-		if !i.Yes && i.CanAsk() { // Scripts are not asked, because they rely on the exit code.
+		n.Say, n.Warn, n.Leave, n.Ask = i.Out.Say, i.Out.Line, i.Leave, i.With
+		n.AskAsNew, n.Renewal, n.Confirmed = i.askAsDirectory(ctx, n.Dir, n.CA), NewRenewal(i.App, n.CA), i.Yes
+		if i.CanAsk() {
 			n.Confirm = i.AskToContinue
 		}
 		d, err := n.Run(cmd.Context())
@@ -129,6 +128,35 @@ func (i *idCommand) actAs(name string) *cli.App {
 	a := *i.App
 	a.As = name
 	return &a
+}
+
+// askAsDirectory returns the function that connects to a context's cluster as the identity in dir.
+func (i *idCommand) askAsDirectory(cluster *client.Context, dir, caDir string) identity.Ask {
+	if i.dir == "" {
+		return i.actAs(filepath.Base(dir)).With
+	}
+	return func(ctx context.Context, request func(context.Context, *client.Client) error) error {
+		own := client.Context{
+			Name: cluster.Name, Cluster: cluster.Cluster, Address: cluster.Address, Nodes: cluster.Nodes,
+		}
+		scratch, err := os.MkdirTemp("", "sealmq-context-") // A context reaches only the directories beside its own.
+		if err != nil {
+			return err
+		}
+		defer os.RemoveAll(scratch)
+		if own.Identity, err = filepath.Abs(dir); err != nil {
+			return err
+		}
+		if own.CA, err = filepath.Abs(pki.CertFile(caDir, pki.Client)); err != nil {
+			return err
+		}
+		a := i.actAs("")
+		a.ContextPath = tree.ContextFile(scratch)
+		if err := own.Save(a.ContextPath); err != nil {
+			return err
+		}
+		return a.With(ctx, request)
+	}
 }
 
 // lifetime is how long a certificate lasts, 0 for a year.
@@ -320,101 +348,4 @@ func newPassphrase(file string) ([]byte, error) {
 		return nil, fail.Usage("the new passphrase %v", err)
 	}
 	return text, nil
-}
-
-const idRekeyHelp = `Rotates the end-to-end key of an identity, for example because the old key may have been
-stolen. The identity's mailboxes move to the new key, and their messages stay readable.
-
-Afterwards, copy the identity.* files to all other hosts of the service, and restart its
-programs on every host, including this one. They receive no messages until then. The old
-key signs the new one, so other services update their pins automatically. Messages that
-are sent with the old key during the next day are still delivered, marked as "former".
-
-With a credentials file as the context, the command changes that file. Deploy it, and
-running programs follow it without a restart.
-
-A routine rekey of a credentials file needs no outage. Add the next key with --prepare,
-and deploy the file everywhere. Then run --switch and "sealmq service update". Programs
-with the prepared file follow by themselves.
-
-Earlier backups and exports can be opened only with the old key, so it is saved as
-identity.former-ID.key in the identity's directory. That file has no other use. Create a
-new backup, then archive the file, or delete it once no backup or export needs it.
-
-Anyone who has the old key can still open messages that were sealed earlier or are
-sealed during the next day. If the certificate may also have been stolen, block NAME and
-renew the certificate with --new-keys first. For a stolen credentials file, use
-"sealmq service update --stolen" instead.`
-
-func (i *idCommand) rekey() *cobra.Command {
-	var prepare, switches bool
-	c := &cobra.Command{
-		Use: "rekey [NAME]", Short: "Rotate the end-to-end key of an identity", Long: idRekeyHelp,
-		Args: cobra.MaximumNArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			dir, err := i.named(args)
-			if err != nil {
-				return err
-			}
-			old, err := i.describe(dir)
-			if err != nil {
-				return err
-			}
-			if old.Passphrase {
-				return fail.Usage("cannot rekey an identity that has a passphrase. Remove the passphrase first, and " +
-					"set it again afterwards: sealmq id passphrase --remove")
-			}
-			switch {
-			case prepare && switches:
-				return fail.Usage("deploy the file between --prepare and --switch")
-			case (prepare || switches) && !i.usesCredentials():
-				return fail.Usage("--prepare and --switch need a credentials file: write one with sealmq id pack")
-			case prepare:
-				return i.prepareRekey(dir, old)
-			case switches:
-				return i.switchKey(cmd.Context(), dir)
-			case !i.Yes:
-				return fail.Usage("every host of the service will need the new key: add --yes to confirm")
-			case i.usesCredentials():
-				return i.rekeyCredentials(cmd.Context(), dir)
-			}
-			r, err := i.rekeyDirectory(cmd.Context(), dir)
-			if err != nil {
-				return err
-			}
-			d := api.IdentityOf(old.Name, r.Identity.PublicKey())
-			d.Reclaimed, d.FormerKeyFile = r.Mailboxes, r.FormerKeyFile
-			i.signSuccessor(cmd.Context(), dir, r.Identity)
-			i.Out.Say("earlier backups and exports can be opened only with the former key, %s, which is saved in %s",
-				old.Fingerprint, d.FormerKeyFile)
-			i.Out.Say("create a new backup (sealmq backup create), and keep that key file for as long as you need " +
-				"the earlier backups and exports")
-			return i.Out.Document(d)
-		},
-	}
-	c.Flags().BoolVar(&prepare, "prepare", false, "only add the next key to the credentials file")
-	c.Flags().BoolVar(&switches, "switch", false, "start using the key that --prepare has added")
-	return c
-}
-
-// signSuccessor has the organisation sign the new key of the identity in dir, or says how to.
-func (i *idCommand) signSuccessor(ctx context.Context, dir string, id *envelope.Identity) {
-	a := i.actAs(filepath.Base(dir))
-	caDir, _ := a.CADir("") // Without a context, there is no organisation here either.
-	identity.Successor{
-		Dir: dir, Identity: id, Signer: signerHere(a), Say: i.Out.Say, Ask: a.With,
-		Renewal: withApp(&renewal.Renewal{CA: caDir}, i.App),
-	}.Sign(ctx)
-}
-
-// rekeyDirectory replaces the key of the identity in dir.
-func (i *idCommand) rekeyDirectory(ctx context.Context, dir string) (r rekey.Replaced, err error) {
-	o, err := i.actAs(filepath.Base(dir)).ClientOptionsWithEvents()
-	if err != nil {
-		return r, err
-	}
-	ctx, stop := cli.UntilSignal(ctx)
-	defer stop()
-	r, err = rekey.ReplaceIn(ctx, dir, o, i.RekeyOptions())
-	return r, service.AdviseRepeat(err, "the old key remains in use until the rekey completes: run this command again")
 }

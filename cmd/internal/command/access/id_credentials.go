@@ -1,7 +1,6 @@
 package access
 
 import (
-	"context"
 	"os"
 	"path/filepath"
 
@@ -10,7 +9,6 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/internal/credentials"
-	"github.com/sealmq/sealmq/internal/sys/shell"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/provision"
@@ -109,70 +107,6 @@ func protectCredentials(path string, sealed bool, ask func() ([]byte, error), ne
 	}
 	defer f.Close()
 	return f.SetPassphrase(present, next)
-}
-
-// changeKey runs a change of the key in a credentials file, and describes the result.
-func (i *idCommand) changeKey(ctx context.Context, path string,
-	change func(*service.File, context.Context, client.Options) ([]string, error),
-) (d api.Identity, err error) {
-	o, err := i.ClientOptionsWithEvents()
-	if err != nil {
-		return d, err
-	}
-	f, err := service.Open(path)
-	if err != nil {
-		return d, err
-	}
-	defer f.Close()
-	ctx, stop := cli.UntilSignal(ctx)
-	defer stop()
-	f.Transfer = i.RekeyOptions()
-	mailboxes, err := change(f, ctx, o)
-	if err != nil {
-		return d, err
-	}
-	d, err = service.Identity(f.Parts)
-	d.Reclaimed, d.FormerKeyFile = mailboxes, path
-	return d, err
-}
-
-func (i *idCommand) rekeyCredentials(ctx context.Context, path string) error {
-	d, err := i.changeKey(ctx, path, (*service.File).Rekey)
-	if err != nil {
-		return err
-	}
-	i.Out.Say("deploy %s to all hosts of the service, and create a new backup. The file keeps the former key", path)
-	i.Out.Say("the old key stays signed until you replace it, where the organisation's key is: sealmq org sign %s %s",
-		d.Name, d.Key)
-	return i.Out.Document(d)
-}
-
-func (i *idCommand) prepareRekey(path string, present api.Identity) error {
-	f, err := service.Open(path)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	if err := f.PrepareRekey(); err != nil {
-		return err
-	}
-	i.Out.Say("deploy %s to all hosts of the service, and then replace the key: sealmq --context %s id rekey "+
-		"--switch --yes", path, shell.Quote(path))
-	return i.Out.Document(present)
-}
-
-func (i *idCommand) switchKey(ctx context.Context, path string) error {
-	if !i.Yes {
-		return fail.Usage("hosts without the prepared file will stop receiving: add --yes to confirm")
-	}
-	d, err := i.changeKey(ctx, path, (*service.File).SwitchKey)
-	if err != nil {
-		return err
-	}
-	i.Out.Say("now have the new key signed in place of the old one, on the CA machine: sealmq service update %s, or "+
-		"sealmq org sign %s %s --routine", shell.Quote(path), d.Name, d.Key)
-	i.Out.Say("after that, deploy the file at any time, and create a new backup. The prepared file keeps working")
-	return i.Out.Document(d)
 }
 
 // withTrustFiles calls edit with a directory that has the identity's pins, or else its trusted organisations. For a

@@ -1,6 +1,7 @@
 package access
 
 import (
+	"context"
 	"os"
 	"path/filepath"
 
@@ -19,10 +20,12 @@ import (
 const idSignHelp = `Signs the certificate signing request in FILE, or from standard input. The requester
 gets all permissions of the name in the request, so pass the name that you expect with
 --name. Without --name, the command refuses a name that already has a certificate for
-another key. If the organisation's key is beside the CAs, it signs the name too.
+another key. If the organisation's key is beside the CAs, it signs the name too. If the
+name stays unsigned, the certificate is issued, and the exit code is 9.
 
 If the service has lost its identity, pass the new identity's public key to --replace.
-"sealmq id show --key" prints that key. The service can then run
+"sealmq id show --key" prints that key. The command revokes the lost identity's keys, or
+exits with 9 if it cannot reach the cluster. The service can then run
 "sealmq mailbox reclaim".
 
 With --out, the command signs a batch: all FILEs, and the .csr files in those that are
@@ -42,7 +45,7 @@ func newIDSign(a *cli.App) *cobra.Command {
 		Use: "sign [FILE...]", Short: "Sign certificate signing requests (CSRs)", Long: idSignHelp,
 		Example: `  sealmq id sign billing.csr --name billing > client.crt
   sealmq id sign requests/ --names 'patients.*' --out certificates/`,
-		RunE: func(_ *cobra.Command, args []string) error {
+		RunE: func(cmd *cobra.Command, args []string) error {
 			switch {
 			case s.out == "" && len(args) > 1:
 				return fail.Usage("several requests need a directory for their certificates: add --out DIR")
@@ -54,7 +57,7 @@ func newIDSign(a *cli.App) *cobra.Command {
 			case s.out != "":
 				return s.signBatch(args)
 			}
-			return s.signOne(args)
+			return s.signOne(cmd.Context(), args)
 		},
 	}
 	c.Flags().StringVar(&s.signer.CA, "ca", "", "`DIR` with the cluster's CAs (default: next to the context file)")
@@ -69,7 +72,7 @@ func newIDSign(a *cli.App) *cobra.Command {
 
 // open prepares the signer for the flags.
 func (s *signCommand) open() (err error) {
-	s.signer.Say = s.Out.Say
+	s.signer.Say, s.signer.Leave = s.Out.Say, s.Leave
 	if s.signer.CA, err = s.CADir(s.signer.CA); err != nil {
 		return err
 	}
@@ -87,7 +90,7 @@ func (s *signCommand) open() (err error) {
 	return nil
 }
 
-func (s *signCommand) signOne(args []string) (err error) {
+func (s *signCommand) signOne(ctx context.Context, args []string) (err error) {
 	var request []byte
 	if len(args) == 1 {
 		request, err = parse.SmallFile(args[0])
@@ -106,7 +109,11 @@ func (s *signCommand) signOne(args []string) (err error) {
 		return err
 	}
 	s.Out.Say("signed for the service %s", name)
-	return s.Out.Document(api.Certificate{Kind: "Certificate", PEM: string(certificate)})
+	if err := s.Out.Document(api.Certificate{Kind: "Certificate", PEM: string(certificate)}); err != nil {
+		return err
+	}
+	s.signer.RevokeLost(ctx, NewRenewal(s.App, s.signer.CA), name)
+	return nil
 }
 
 func (s *signCommand) signBatch(args []string) error {

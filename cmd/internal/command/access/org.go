@@ -280,7 +280,11 @@ gives no permission: it only tells senders that the owner is the right one.
 
 "sealmq grant add" signs the title for a manage or admin grant if the organisation's key is
 on the same machine. You need this command for grants that were made elsewhere, such as in
-the console.`,
+the console.
+
+If the title overlaps another service's, either could read the other's messages, so the
+command exits with 6. To move the mailboxes, first run "sealmq org withdraw" for the other
+title. To share them, add --yes.`,
 		Example: `  sealmq org title billing 'billing.>'
   sealmq org title audit 'orders.*.audit' --lifetime 30d`,
 	}
@@ -288,19 +292,22 @@ the console.`,
 		if err := checkTitle(args[0], args[1]); err != nil {
 			return err
 		}
-		if err := o.reviewTitle(ctx, args[0], args[1]); err != nil {
+		review, err := o.reviewTitle(ctx, args[0], args[1])
+		if err != nil {
 			return err
 		}
 		s, err := o.operator.SignTitle(ctx, found, args[0], args[1], time.Duration(o.life))
 		if err != nil {
 			return err
 		}
+		o.Leave(review.Unknown)
 		return o.Out.Document(api.StatementsOf(s))
 	})
 }
 
-// reviewTitle goes by the register alone if the cluster does not answer, because a title can be signed without it.
-func (o *orgCommand) reviewTitle(ctx context.Context, subject, resource string) error {
+// reviewTitle refuses an overlap without consent, and looks for mistakes. It goes by the register alone if the cluster
+// does not answer, because a title can be signed without it.
+func (o *orgCommand) reviewTitle(ctx context.Context, subject, resource string) (access.Review, error) {
 	var c *client.Client
 	if !o.operator.Offline {
 		briefly, cancel := context.WithTimeout(ctx, access.ReviewWithin)
@@ -309,8 +316,13 @@ func (o *orgCommand) reviewTitle(ctx context.Context, subject, resource string) 
 			defer c.Close()
 		}
 	}
-	_, err := reviewProposal(ctx, o.App, c, o.operator.Dir, access.Proposal{Subject: subject, Owns: []string{resource}})
-	return err
+	p := access.Proposal{
+		Subject: subject, Owns: []string{resource}, Undo: "remove this title with sealmq org withdraw NAME PATTERN",
+	}
+	if err := checkExclusive(ctx, o.App, c, o.operator.Dir, p); err != nil {
+		return access.Review{}, err
+	}
+	return reviewProposal(ctx, o.App, c, o.operator.Dir, p)
 }
 
 func (o *orgCommand) withdraw() *cobra.Command {

@@ -24,7 +24,7 @@ func (o *orgCommand) adopt() *cobra.Command {
 	}
 	return o.with(c, func(ctx context.Context, found *ca.Organisation, _ []string) error {
 		d, err := o.operator.Adopt(ctx, found, o.Yes)
-		if err != nil {
+		if err := o.LeaveUnfinished(err); err != nil {
 			return err
 		}
 		if c.Flags().Changed("ca") {

@@ -36,7 +36,7 @@ func newQuotaSet(a *cli.App) *cobra.Command {
 		Use: "set NAME SIZE", Short: "Set the storage quota of an owner", Args: cobra.ExactArgs(2),
 		Example: `  sealmq quota set billing 20GiB
   sealmq quota set '>' 1GiB   # the default
-  sealmq quota set billing none   # succeeds even if there is no quota`,
+  sealmq quota set billing none   # back to the default`,
 		PreRunE: func(_ *cobra.Command, args []string) (err error) {
 			bytes, err = ops.ParseQuota(args[1])
 			return err
@@ -63,7 +63,8 @@ func clearQuota(ctx context.Context, a *cli.App, c *client.Client, owner string)
 }
 
 func setQuota(ctx context.Context, a *cli.App, c *client.Client, owner string, bytes uint64) error {
-	if _, err := reviewProposal(ctx, a, c, "", access.Proposal{Subject: owner}); err != nil {
+	review, err := reviewProposal(ctx, a, c, "", access.Proposal{Subject: owner, Undo: ops.UndoQuota})
+	if err != nil {
 		return err
 	}
 	ctx, cancel := a.Request(ctx)
@@ -71,12 +72,12 @@ func setQuota(ctx context.Context, a *cli.App, c *client.Client, owner string, b
 	if err := admin.New(c).SetQuota(ctx, owner, bytes); err != nil {
 		return fail.NeedsAdmin(c, err)
 	}
+	a.Leave(review.Unknown)
 	if warning := a.Access(c).QuotaWarning(ctx, owner, bytes); warning != "" {
 		a.Out.Say("warning: %s", warning)
 	}
 	if err := listQuotas(ctx, a, c, strings.TrimSuffix(owner, admin.EveryOwner)); err != nil {
-		return &fail.Error{Exit: fail.ExitPartial, Code: "partial", Hint: "try again: sealmq quota ls",
-			Message: "the quota is set, but its usage is unknown: " + fail.Explain(err).Message}
+		return fail.UnfinishedBy(err, "try again: sealmq quota ls", "the quota is set, but its usage is unknown")
 	}
 	return nil
 }
@@ -85,16 +86,12 @@ func newQuotaRemove(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use: "rm NAME", Short: "Remove the storage quota of an owner", Args: cobra.ExactArgs(1),
 		RunE: a.Run(func(ctx context.Context, c *client.Client, args []string) error {
-			return removeQuota(ctx, a, c, args[0])
+			if err := a.Access(c).RemoveQuota(ctx, args[0]); err != nil {
+				return err
+			}
+			return a.Out.Document(api.DoneOf("removed the quota of", args[0]))
 		}),
 	}
-}
-
-func removeQuota(ctx context.Context, a *cli.App, c *client.Client, owner string) error {
-	if err := admin.New(c).SetQuota(ctx, owner, 0); err != nil {
-		return fail.NeedsAdmin(c, fail.HintOn(client.CodeNotFound, err, "sealmq quota ls lists the quotas"))
-	}
-	return a.Out.Document(api.DoneOf("removed the quota of", owner))
 }
 
 func newQuotaList(a *cli.App) *cobra.Command {

@@ -32,6 +32,27 @@ func reviewProposal(ctx context.Context, a *cli.App, c *client.Client, ca string
 	return r, nil
 }
 
+// readOwnership returns the titles that a new one must not overlap. c may be nil, and ca is the value of --ca.
+func readOwnership(ctx context.Context, a *cli.App, c *client.Client, ca string) (access.Ownership, error) {
+	cluster, err := describeCluster(a, c, ca)
+	if err != nil {
+		return access.Ownership{}, err
+	}
+	return cluster.ReadOwnership(ctx)
+}
+
+// checkExclusive refuses titles that overlap those of another service, unless the user consents with --yes.
+func checkExclusive(ctx context.Context, a *cli.App, c *client.Client, ca string, p access.Proposal) error {
+	if a.Yes || len(p.Owns) == 0 {
+		return nil
+	}
+	ownership, err := readOwnership(ctx, a, c, ca)
+	if err != nil {
+		return err
+	}
+	return ownership.CheckExclusive(p.Subject, p.Owns...)
+}
+
 func sayWarnings(a *cli.App, warnings []string) {
 	for _, warning := range warnings {
 		a.Out.Say("warning: %s", warning)

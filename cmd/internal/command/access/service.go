@@ -28,6 +28,10 @@ same file to finish after an interruption, or to add patterns. With any other fi
 that is in use is an error. The command only adds, and says which other grants it keeps. To
 take access away, see "sealmq service apply".
 
+If --owns overlaps the title of another service, either could read the other's messages. The
+command then exits with 6, unless you add --yes. If it cannot sign the name or a title, it
+writes the file, prints how to sign, and exits with 9.
+
 With --from, a service that moves from another cluster keeps its identity keys and pins.
 
 With --request, the command signs the request of "sealmq service request". It then writes
@@ -168,9 +172,12 @@ func (s *serviceCommand) addService(ctx context.Context, c *client.Client, spec 
 	if err != nil {
 		return err
 	}
+	if err := checkExclusive(ctx, s.App, c, s.ca, proposal); err != nil {
+		return err
+	}
 	ctx, cancel := s.Request(ctx)
 	defer cancel()
-	if err := o.Add(ctx, spec); err != nil {
+	if err := s.LeaveUnfinished(o.Add(ctx, spec)); err != nil {
 		return fail.Signing(err)
 	}
 	for _, kept := range review.Kept {
@@ -210,7 +217,8 @@ func (s *serviceCommand) remove() *cobra.Command {
 		case !s.Yes:
 			return nil, fail.Usage("%s will lose its access, its grants and its titles: add --yes to confirm", args[0])
 		}
-		if err := block(ctx, s.App, o.Client, shown.Name, s.ca, func(api.Document) error { return nil }); err != nil {
+		err = block(ctx, s.App, o.Client, shown.Name, s.ca, func(api.Document) error { return nil })
+		if err := s.LeaveUnfinished(err); err != nil {
 			return nil, err
 		}
 		if err := o.RemoveRights(ctx, shown.Name); err != nil {

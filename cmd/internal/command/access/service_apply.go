@@ -29,7 +29,8 @@ prints the difference. Run it again to finish after an interruption.
 What the file lacks is kept. With --prune, such grants, titles, quotas and rate limits are
 removed, after a confirmation that lists them. No mailbox or message is ever deleted.
 
-A new owner needs the organisation's key, and without it nothing is changed. The command
+A new owner needs the organisation's key, and without it nothing is changed. If its title
+overlaps another service's, it also needs --yes, or the command exits with 6. The command
 creates no keys: for a missing service, it prints the "sealmq service add" and exits with 9.
 
 --check changes nothing, needs only a viewer, and exits with 11 if there is any difference.`
@@ -164,6 +165,9 @@ func (s *serviceApply) applyFile(ctx context.Context, cluster access.Cluster) er
 		return err
 	}
 	if err := plan.CheckSigning(); err != nil {
+		return err
+	}
+	if err := plan.CheckExclusive(); err != nil && !s.Yes {
 		return err
 	}
 	sayWarnings(s.App, plan.Warnings)

@@ -19,7 +19,8 @@ running programs follow it. Routine renewals need no update.
 
 On the machine with the CAs, the file gets the present CAs, its newest certificate and the
 present nodes, and the organisation signs the key of a rekey. Elsewhere, it gets the
-certificate and the nodes from the cluster, and keeps its CAs.
+certificate and the nodes from the cluster, and keeps its CAs. While the key of a rekey
+stays unsigned, the exit code is 9.
 
 With --from, the file gets only what that file has: the answer of "sealmq service add
 --request", or the CAs in a copy of client-ca.crt.
@@ -71,7 +72,7 @@ func newServiceUpdate(a *cli.App) *cobra.Command {
 		} else {
 			err = s.refresh(cmd.Context())
 		}
-		if err != nil {
+		if err := s.LeaveUnfinished(err); err != nil {
 			return err
 		}
 		return s.Out.Document(api.FilesOf(args[0]))

@@ -62,7 +62,7 @@ func changing(a *cli.App, c *cobra.Command, ca *string,
 			return err
 		}
 		return a.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-			n.Env, n.Admin = a.Env(), admin.New(c)
+			n.Env, n.Admin, n.Leave = a.Env(), admin.New(c), a.Leave
 			d, err := change(ctx, &n, args[0])
 			if err != nil {
 				return err

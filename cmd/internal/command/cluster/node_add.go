@@ -93,7 +93,7 @@ func orOffline(a *cli.App, c *cobra.Command, ca *string, usage string,
 				return fail.Usage("--%s changes the cluster, so it cannot be combined with --offline", flag)
 			}
 		}
-		n := &nodes.Change{Env: a.Env()}
+		n := &nodes.Change{Env: a.Env(), Leave: a.Leave}
 		if n.CA, err = a.CADir(*ca); err != nil {
 			return err
 		}

@@ -147,7 +147,8 @@ func NewImportCommand(a *cli.App) *cobra.Command {
 				Expired: t.Expired, Unmatched: unmatched[t.Mailbox], UnmatchedDead: dead[t.Mailbox],
 				ReceiptsDropped: t.ReceiptsDropped})
 			if t.ReceiptsDropped > 0 {
-				a.Out.Line(fmt.Sprintf(receiptsDroppedWarning, t.Mailbox, t.ReceiptsDropped, importer))
+				a.Leave(fail.Unfinished(fmt.Sprintf(receiptsDroppedHint, importer),
+					"%s: %d imported message(s) ask for a receipt and will get none", t.Mailbox, t.ReceiptsDropped))
 			}
 			if signer != "" && t.Messages == 0 && t.Present > 0 { // the file may be from an older backup than the last
 				a.Out.Say("%s: nothing was stored, because an earlier import is already past these messages, "+
@@ -178,10 +179,9 @@ func importKeys(ctx context.Context, a *cli.App, path string, o client.TransferO
 	})
 }
 
-const receiptsDroppedWarning = `warning: %s: %d imported message(s) ask for a receipt and will get none
-  The receipt mailbox must exist in this cluster before the import, and you must be allowed to send to it:
+const receiptsDroppedHint = `the receipt mailbox must exist before the import, and you need a grant for it:
   sealmq grant add %s send RECEIPT_MAILBOX
-  To get these receipts, arrange that, delete the imported mailbox, and import it again`
+to get these receipts, arrange that, delete the imported mailbox, and import it again`
 
 // withExport opens an export. That is read twice, so what comes through a pipe goes into a temporary file first.
 func withExport(a *cli.App, path string, use func(io.ReadSeeker) error) error {

@@ -514,10 +514,10 @@ may turn up, wait: "sealmq mailbox reclaim --former-key" then makes them readabl
 				return err
 			}
 			if left := int64(n) - int64(removed); left > 0 {
-				a.Out.Say("%s more are dead letters, delayed, leased, or pieces of large messages. To delete all "+
-					"dead letters, also those that can be read: sealmq dead discard %s --all. For unfinished "+
-					"uploads: sealmq upload ls %[2]s",
-					human.Count(left), args[0])
+				a.Leave(fail.Unfinished(fmt.Sprintf("to delete all dead letters, also those that can be read: sealmq "+
+					"dead discard %s --all. For unfinished uploads: sealmq upload ls %[1]s. For the others, run this "+
+					"command again later", args[0]),
+					"%s more are dead letters, delayed, leased, or pieces of large messages", human.Count(left)))
 			}
 			return a.Out.Document(api.Discarded{Kind: "Discarded", Mailbox: args[0], Messages: removed})
 		}),

@@ -84,8 +84,8 @@ const scheduledCancelHelp = `Deletes delayed messages before they are due. Ident
 "sealmq scheduled ls" shows. You can also identify your own messages by the IDs that
 "sealmq send" printed, which does not require the manage permission.
 
-Messages that are already due are not cancelled. If a cancelled message had a --dedup-key,
-use a different key for its replacement.`
+Messages that are already due are not cancelled, and the exit code is then 9. If a cancelled
+message had a --dedup-key, use a different key for its replacement.`
 
 func newScheduledCancel(a *cli.App) *cobra.Command {
 	return &cobra.Command{
@@ -124,6 +124,10 @@ func newScheduledCancel(a *cli.App) *cobra.Command {
 					}
 				}
 				d.Missing = len(seqs) + len(ids) - d.Messages
+				if d.Missing > 0 {
+					a.Leave(fail.Unfinished("a message that is due is delivered. To list those that still wait: "+
+						"sealmq scheduled ls "+args[0], "%d message(s) were not cancelled by this command", d.Missing))
+				}
 				return a.Out.Document(d)
 			})
 		},

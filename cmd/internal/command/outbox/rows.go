@@ -44,8 +44,8 @@ func (o *command) reportChange(ctx context.Context, db *outbox.Database, d clido
 		o.Out.Say("%s", describeTwice(d.Twice))
 	}
 	if len(d.Left) > 0 {
-		o.Out.Say("a pattern selects only the rows of that very topic. These destinations match it and still have "+
-			"rows, so repeat the command with each name: %s", strings.Join(d.Left, " "))
+		o.Leave(fail.Unfinished("a pattern selects only the rows of that very topic, so repeat the command with each "+
+			"name", "these destinations match the pattern, and still have rows: %s", strings.Join(d.Left, " ")))
 	}
 	return o.Out.Document(d)
 }
@@ -151,7 +151,8 @@ repeats can arrive after newer messages of their keys.`,
 				return err
 			}
 			if !resent.PrunedUntil.IsZero() {
-				o.Out.Say("the rows that were sent until %s are already pruned", api.Time(resent.PrunedUntil))
+				o.Leave(fail.Unfinished("only the application can write those rows again",
+					"the rows that were sent until %s are already pruned", api.Time(resent.PrunedUntil)))
 			}
 			if resent.Rows > 0 {
 				o.Out.Say("a mailbox ignores the rows that it has stored within its deduplication window, by default " +
