@@ -55,20 +55,11 @@ func testImportLosesNothing(t *testing.T) {
 	first, second := exportAround(kept, large)
 	kept.Remove()
 	kept.Load(first).In(t)
-	uploads := kept.Uploads()
-	if len(uploads) != 1 || uploads[0].Expires.Sub(uploads[0].LastPiece) < 13*24*time.Hour {
-		t.Fatalf("the pieces do not wait for the next export: %+v", uploads)
+	if uploads := kept.Uploads(); len(uploads) != 0 {
+		t.Fatalf("the import has stored pieces without their message: %+v", uploads)
 	}
 	kept.Load(second).In(t)
 	kept.Drain(large)
-
-	expiring := s.LargeBox(t, "expiring", client.TTLSetting(9*time.Minute))
-	first, second = exportAround(expiring, large)
-	expiring.Remove()
-	expiring.Load(first).In(t)
-	Try(s.Owner.DiscardUploads(t.Context(), "expiring", expiring.Uploads()[0].Seq)).In(t)
-	expiring.Load(second).In(t)
-	expiring.Drain(large)
 }
 
 // A restore gives a mailbox back to the owner's former key. An export would then lack the private keys, so it fails,
