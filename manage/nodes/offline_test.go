@@ -37,6 +37,7 @@ func newOfflineTree(t *testing.T) *offlineTree {
 	o := &offlineTree{t: t, dir: filepath.Join(t.TempDir(), "prod[eu]")}
 	o.CA, o.Context = tree.CADir(o.dir), tree.ContextFile(o.dir)
 	o.Say = func(format string, args ...any) { o.said += fmt.Sprintf(format+"\n", args...) }
+	o.Leave = func(part error) { o.said += fmt.Sprintln(part) }
 	_, err := local.Provision(local.Options{Dir: o.dir, Members: []broker.Member{n1, n2}, Groups: 2, Unformatted: true})
 	must(t, err)
 	file := client.Context{Name: "test", Cluster: strings.Repeat("ab", 16), CA: "client-ca.crt", Identity: "id/admin",
@@ -135,8 +136,9 @@ func TestRemoveOfflineRetiresOneNodeOnce(t *testing.T) {
 		t.Errorf("%v are retired, and %v are left", retired.Items, left)
 	}
 	o.wantContext(map[string]string{"n1": "tunnel.example:1"})
-	_, err = o.RemoveOffline("n2")
-	wantRefusal(t, err, fail.ExitNotFound, "n2")
+	if retired, err = o.RemoveOffline("n2"); err != nil || len(retired.Items) > 0 {
+		t.Errorf("the repeat has retired %v, with the error %v", retired.Items, err)
+	}
 }
 
 func TestUnusableContextIsLeftAlone(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 	"github.com/sealmq/sealmq/internal/credentials"
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/internal/sys/shell"
 	"github.com/sealmq/sealmq/internal/sys/textfile"
 	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
@@ -395,6 +396,10 @@ func (a *addition) checkSigned(ctx context.Context, keys publicKeys) error {
 		return nil
 	}
 	if a.organisation.CanSign() {
+		if signed, _ := a.findSignedName(); signed != nil && ca.Succeeds(a.file.Parts, signed.Key) {
+			return fail.Unfinished("sign it in place of the former key: sealmq service update "+shell.Quote(a.Out.Path),
+				"the new key of %s is not signed, so the former key still works", a.Name)
+		}
 		return identity.CheckSigned(a.organisation, a.Name, keys.identity)
 	}
 	stored, err := admin.New(a.Client).Statements(ctx)

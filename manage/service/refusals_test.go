@@ -11,6 +11,7 @@ import (
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/manage/ca"
+	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/test/harness"
 )
@@ -54,8 +55,11 @@ func TestCopyFromBeforeARekeyIsRefused(t *testing.T) {
 			s.deploy("billing", "old")
 			s.ok(s.rekey(s.ctx, "billing", client.FromContext(s.path("billing"))))
 			spec := s.spec("billing", "shop.>")
-			s.ok(s.operator().Add(s.ctx, spec))
+			if err := s.operator().Add(s.ctx, spec); !fail.IsUnfinished(err) {
+				s.Fatalf("with an unsigned key: %v", err)
+			}
 			s.update("billing", false)
+			s.ok(s.operator().Add(s.ctx, spec))
 
 			spec.Out.Path = s.path("old")
 			s.refuses(s.operator().Add(s.ctx, spec), "another identity key")

@@ -38,6 +38,11 @@ test('grants, commands, and the end with a test', async (t) => {
     await assert.rejects(shop.ensureMailbox('orders'), { code: 'permission_denied' })
     await cluster.grant('shop', 'manage', 'orders')
     await shop.ensureMailbox('orders')
+    await cluster.grant('late', 'manage,send', '>') // It overlaps, and the identity does not exist yet.
+    const late = await cluster.client('late')
+    await late.ensureMailbox('late')
+    await cluster.grant('shop', 'send', 'late')
+    await shop.send('late', 'x')
     assert.match(await cluster.run('--as', 'shop', 'mailbox', 'ls'), /orders/)
     await assert.rejects(cluster.run('nonsense'), { code: 'config', message: /nonsense/ })
     await assert.rejects(cluster.client('../x'), { code: 'bad_request' })

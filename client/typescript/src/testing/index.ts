@@ -90,9 +90,14 @@ export class TestCluster {
     return context
   }
 
-  /** Adds a grant, like `sealmq grant add shop send,stat billing`. */
+  /**
+   * Adds a grant, like `sealmq grant add shop send,stat billing`. For `manage` or `admin`, it also signs the title,
+   * even if that overlaps another identity's.
+   */
   async grant(subject: string, actions: string, resource: string): Promise<void> {
-    await this.run('--as', 'admin', 'grant', 'add', '--', subject, actions, resource)
+    const confirmed = ['--as', 'admin', '--yes']
+    if (/\b(manage|admin)\b/.test(actions)) await this.run(...confirmed, 'org', 'title', '--', subject, resource)
+    await this.run(...confirmed, 'grant', 'add', '--', subject, actions, resource)
   }
 
   /** Runs the program `sealmq` for this cluster, and returns what it prints. The operator is `--as admin`. */
