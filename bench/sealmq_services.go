@@ -19,8 +19,10 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/network"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/tree"
 )
 
@@ -52,6 +54,13 @@ func (s *services) Open(ctx context.Context, mailboxes int) error {
 	if err != nil {
 		return err
 	}
+	organisation, err := ca.OpenOrganisation(tree.CADir(cluster.Dir))
+	if err != nil {
+		return err
+	}
+	// A service sends only to its own mailbox, and so needs no signed name.
+	membership := org.Membership{Signer: organisation.Signer, Enforced: organisation.Enforced}
+	authority = authority.WithUnit(membership.Unit())
 	status, err := admin.New(s.operator).Status(ctx)
 	if err != nil {
 		return err

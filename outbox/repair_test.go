@@ -2,16 +2,14 @@ package outbox
 
 import (
 	"errors"
-	"os"
-	"path/filepath"
 	"testing"
 	"time"
 
 	"github.com/sealmq/sealmq/client"
-	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/manage/restore/rebuild"
 	. "github.com/sealmq/sealmq/test/fixture"
+	"github.com/sealmq/sealmq/test/harness"
 )
 
 // backUp waits until all rows are sent, creates a backup, and returns the options that restore it.
@@ -230,9 +228,8 @@ func TestRepeatsGoToNoStranger(t *testing.T) {
 	s.awaitBacklog("")
 	s.relay.stop()
 	Check(t, s.Owner.DeleteMailbox(ctx, "box"))
-	Check(t, os.RemoveAll(filepath.Join(s.IDs, SiteOwner)))
-	s.Connect(SiteOwner, pki.Service).Close()
-	s.Owner = s.Another(Try(envelope.NewIdentity(SiteOwner)).In(t))
+	Check(t, harness.Grant(ctx, s.Admin, s.Dir, "other", "manage", "box"))
+	s.Owner = s.Connect("other", pki.Service)
 	s.Create("box")
 	Try(s.Resend(ctx, time.Now().Add(-time.Hour), "")).In(t)
 	s.startRelay()

@@ -18,6 +18,7 @@ import (
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/tree"
+	"github.com/sealmq/sealmq/test/harness"
 	"github.com/sealmq/sealmq/test/testkit"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -98,11 +99,11 @@ func (s *service) recertify() {
 // does, because another organisation has signed it.
 func unsignedService(t *testing.T, cluster *clienttest.Cluster, name string) (*client.Client, [32]byte) {
 	e, dir := sure(client.Enrol(name)), filepath.Join(caOf(cluster), "..", name)
-	home, own := sure(ca.OpenOrganisation(caOf(cluster))), sure(ca.CreateOrganisation(filepath.Join(dir, "org")))
-	signed := sure(own.SignName(name, e.Identity.PublicKey(), 0))
-	sure(0, admin.New(cluster.Admin()).PutStatements(t.Context(), ca.Encode(signed)))
+	home := sure(ca.OpenOrganisation(caOf(cluster)))
+	sure(0, harness.SignElsewhere(t.Context(), cluster.Admin(), e.Identity))
 	m := org.Membership{Signer: home.Signer, Enforced: home.Enforced}
-	certificate, _, err := sure(pki.LoadAuthority(caOf(cluster), pki.Client)).WithUnit(m.Unit()).IssueRequest(e.Request, 0)
+	authority := sure(pki.LoadAuthority(caOf(cluster), pki.Client)).WithUnit(m.Unit())
+	certificate, _, err := authority.IssueRequest(e.Request, 0)
 	o := cluster.Identity("ann")
 	o.Identity, o.Pins = e.Identity, client.NewPins()
 	o.Certificate = new(sure(tls.X509KeyPair(sure(certificate, err), e.KeyPEM)))

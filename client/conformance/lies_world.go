@@ -17,14 +17,13 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
-	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/client/conformance/internal/fields"
 	"github.com/sealmq/sealmq/client/conformance/internal/liar"
 	"github.com/sealmq/sealmq/client/conformance/internal/protocol"
 	"github.com/sealmq/sealmq/client/conformance/internal/witness"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/credentials"
-	"github.com/sealmq/sealmq/manage/ca"
+	"github.com/sealmq/sealmq/test/harness"
 )
 
 // partnerNames are the signed identities that a client under test exchanges messages with. The impostor is one more
@@ -87,7 +86,7 @@ func (w *world) open(ctx context.Context, table fields.Table) (err error) {
 			return err
 		}
 	}
-	if err := w.signImpostor(forged); err != nil {
+	if err := harness.SignElsewhere(ctx, w.partners[impostor], forged); err != nil {
 		return err
 	}
 	if w.driver, err = startDriver(w.client.command, w.cluster.log); err != nil {
@@ -116,19 +115,6 @@ func (w *world) connectPartner(name string, id *envelope.Identity) (err error) {
 		w.partners[name], err = client.Connect(w.ctx, o)
 	}
 	return err
-}
-
-// signImpostor stores the word of a foreign organisation for the impostor, whose client would otherwise send nothing.
-func (w *world) signImpostor(forged *envelope.Identity) error {
-	foreign, err := ca.CreateOrganisation(filepath.Join(w.cluster.dir, w.name+"-org"))
-	if err != nil {
-		return err
-	}
-	name, err := foreign.SignName(forged.Name(), forged.PublicKey(), 0)
-	if err != nil {
-		return err
-	}
-	return admin.New(w.partners[impostor]).PutStatements(w.ctx, ca.Encode(name))
 }
 
 func (w *world) close() {

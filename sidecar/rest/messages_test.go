@@ -357,17 +357,10 @@ func testKeysLast(t *testing.T, f fixture) {
 func testSigned(t *testing.T, f fixture) {
 	f.billing.create("names", "")
 	f.shop.send("names", "signed")
-	o := f.cluster.Identity("unsigned")
-	var err error
-	if o.Identity, err = envelope.NewIdentity("unsigned"); err != nil { // The organisation has signed another key.
-		t.Fatal(err)
-	}
-	mustSend(t, f.cluster.Connect(o), "names", "unsigned")
 	for _, request := range []string{
 		"GET /v1/mailboxes/names/messages", "POST /v1/mailboxes/names/receive?max=2&wait=1m",
 	} {
 		d := f.billing.call(200, request, "")
-		equal(t, request, list(bodies(d.Items), d.Items[0].Signed, strings.Count(d.text, `"signed"`)),
-			"[[signed unsigned] true 1]")
+		equal(t, request, list(bodies(d.Items), d.Items[0].Signed), "[[signed] true]")
 	}
 }

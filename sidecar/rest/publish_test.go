@@ -78,29 +78,27 @@ func testUntitledOwners(t *testing.T, _ fixture) {
 	cluster := clienttest.StartWith(t, clienttest.Options{NoGrants: true})
 	s := start(t, cluster, "shop")
 	cluster.Grant("shop", "send", "news.>")
-	ada := untitled(t, cluster, "ada", "news.ada")
+	untitled(t, cluster, "ada", "news.ada")
 	untitled(t, cluster, "bob", "news.bob")
 	untitled(t, cluster, "eve", "news.eve")
 
 	says(t, s.call(409, topic("news.*"), "nobody"), "key_changed", "all 3 matching mailboxes were skipped",
-		"sealmq org title ada news.ada", "Sealmq-Owner")
+		"sealmq org title ada news.ada")
+	cluster.Grant("bob", "manage", "news.*")
 	for _, header := range [][]string{{"Sealmq-Owner", "ada", "Sealmq-Owner", "bob"}, {"Sealmq-Owner", "ada, bob"}} {
-		d := s.call(200, topic("news.*"), "named", header...)
+		d := s.call(207, topic("news.*"), "named", header...)
 		equal(t, "with named owners", list(outcomes(d.Items), outcomes(d.Skipped), d.Failed),
-			"[[news.ada:stored: news.bob:stored:] [news.eve:skipped:key_changed] 0]")
+			"[[news.ada:failed:key_changed news.bob:stored:] [news.eve:skipped:key_changed] 1]")
 		says(t, *d.Skipped[0].Error, "key_changed", "sealmq org title eve news.eve")
 	}
-	equal(t, "the first message", string(mustReceive(t, ada, "news.ada").Body), "named")
-
-	cluster.Grant("bob", "manage", "news.*")
 	d := s.call(200, topic("news.*"), "titled")
-	equal(t, "an owner that is only pinned", list(outcomes(d.Items), outcomes(d.Skipped)),
+	equal(t, "without named owners", list(outcomes(d.Items), outcomes(d.Skipped)),
 		"[[news.bob:stored:] [news.ada:skipped:key_changed news.eve:skipped:key_changed]]")
 	d = s.call(207, topic("news.*"), "all", "Sealmq-Require-All", "true")
 	equal(t, "with all required", list(outcomes(d.Items), d.Skipped),
 		"[[news.ada:failed:key_changed news.bob:stored: news.eve:failed:key_changed] []]")
 	_, metrics := s.Do("GET", "/metrics", nil)
-	for _, want := range []string{`missed_total{result="skipped"} 7`, `missed_total{result="failed"} 2`} {
+	for _, want := range []string{`missed_total{result="skipped"} 7`, `missed_total{result="failed"} 4`} {
 		equal(t, want, strings.Contains(string(metrics), want), true)
 	}
 	if box, err := cluster.Admin().ShowMailbox(t.Context(), "news.eve"); err != nil || box.Ready != 0 {

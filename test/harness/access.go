@@ -2,6 +2,7 @@ package harness
 
 import (
 	"context"
+	"crypto/ed25519"
 	"encoding/hex"
 	"path/filepath"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/manage/ca"
@@ -64,4 +66,22 @@ func Grant(ctx context.Context, operator *client.Client, treeDir, subject, actio
 		return err
 	}
 	return renewal.GiveStatements(ctx, operator, signer, statements)
+}
+
+// SignElsewhere stores the word of an organisation that nobody trusts for an identity, which then sends although its
+// own organisation has not signed it. c is connected as an operator, or under the identity's name.
+func SignElsewhere(ctx context.Context, c *client.Client, id *envelope.Identity) error {
+	public, key, err := ed25519.GenerateKey(nil)
+	if err != nil {
+		return err
+	}
+	now := time.Now()
+	s := &org.Statement{
+		Kind: org.Name, Subject: id.Name(), Key: id.PublicKey(), Signer: org.Signer{Key: [32]byte(public)},
+		Since: now, Issued: now, Until: now.Add(org.UsualLifetime),
+	}
+	if err := s.Sign(key); err != nil {
+		return err
+	}
+	return admin.New(c).PutStatements(ctx, ca.Encode(s))
 }

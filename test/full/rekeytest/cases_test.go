@@ -1,7 +1,7 @@
 // Package rekeytest stops each command that changes an identity before and after each of its requests and file writes.
 // Places that the same changes precede count as one state. From each state, with and without an active program of the
 // service, it continues with each such command or a move to another cluster, and with each version of the credentials
-// file. The cluster runs in virtual time, has enforced names, and the service has two mailboxes.
+// file. The cluster runs in virtual time, and the service has two mailboxes.
 //
 // The test's operator does only what errors and warnings advise. A command that refuses must have changed nothing. In
 // the end all accepted mail must open, new mail must flow, a forged message must stay refused, and so must stolen

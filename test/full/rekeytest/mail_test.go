@@ -12,6 +12,7 @@ import (
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/credentials"
 	"github.com/sealmq/sealmq/manage/ca"
+	"github.com/sealmq/sealmq/test/harness"
 )
 
 // A ledger has the mail that the cluster has accepted.
@@ -52,13 +53,14 @@ func (s *site) sendMail(active bool) {
 }
 
 // sendForgedMail stores a message that the partner must refuse: it has the service's name and certificate, and a key
-// that nobody has signed.
+// that the organisation has not signed.
 func (s *site) sendForgedMail() {
 	forged, err := envelope.NewIdentity(ownFile)
 	s.ok(err)
 	o := s.optionsOf(ownFile)
 	o.Identity, s.forgedKey = forged, forged.PublicKey()
 	s.ok(withClient(s.ctx, o, func(c *client.Client) error {
+		s.ok(harness.SignElsewhere(s.ctx, c, forged))
 		_, err := c.Send(s.ctx, partnerMailbox, []byte("forged"))
 		return err
 	}))

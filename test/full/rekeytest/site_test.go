@@ -25,7 +25,7 @@ const (
 
 var mailboxes = []string{"billing.a", "billing.b"}
 
-// A site is a cluster with enforced names in virtual time.
+// A site is a cluster in virtual time.
 type site struct {
 	*testing.T
 	world   *world.World
