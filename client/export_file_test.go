@@ -50,7 +50,8 @@ func loadExport(t testing.TB) *storedExport {
 
 // unpack returns the bodies, with the code of the error for those that do not open.
 func (s *storedExport) unpack(t *testing.T, file []byte) (got string, err error) {
-	err = Unpack(t.Context(), s.as, bytes.NewReader(file), TransferOptions{Unverified: !s.verifies}, func(m *Unpacked) error {
+	o := TransferOptions{Unverified: !s.verifies}
+	err = Unpack(t.Context(), s.as, bytes.NewReader(file), o, func(m *Unpacked) error {
 		if got += string(m.Body); m.Err != nil {
 			got += string(errs.As(m.Err).Code)
 		}

@@ -121,6 +121,9 @@ func TestUnsignedSenderFailsAtTheSend(t *testing.T) {
 		for _, id := range []*envelope.Identity{newIdentity(t, "carol"), newIdentity(t, "alice")} {
 			sender, before := p.start(id), len(taken[*wire.Send](f))
 			f.change(func() { delete(f.home.keys, id.Name()) })
+			if id.Name() == "carol" {
+				p.signEarlier(id) // That covers nothing which she sends from now on.
+			}
 			_, err := sender.Send(t.Context(), "box", nil)
 			wantAdvice(t, err, CodeKeyChanged, "sealmq org sign "+id.Name())
 			got, err := sender.Publish(t.Context(), "*", nil)
@@ -143,7 +146,7 @@ func (s *signer) signEarlier(id *envelope.Identity) {
 	now := time.Now()
 	statement := org.Statement{
 		Kind: org.Name, Subject: id.Name(), Key: id.PublicKey(), Signer: s.Signer,
-		Since: time.UnixMilli(1), Issued: now.Add(-org.MaxLifetime), Until: now,
+		Since: org.UnknownSince, Issued: now.Add(-org.MaxLifetime), Until: now,
 	}
 	succeeds(s.t, statement.Sign(s.key))
 	s.f.change(func() { s.f.signed = append(s.f.signed, statement.Marshal()) })

@@ -107,7 +107,7 @@ var contentFields = fields(
 	required("sender", anyString, "The name of the sender's identity, which the sidecar has verified."),
 	required("inbox_key", anyString, "The key under which to record that the message was handled. It is the same in "+
 		"every delivery, and for a step or the row of an outbox also in every copy."),
-	required("trust", anyString, "How the sender's key was verified: pinned, new (signed, and not pinned yet) or former."),
+	required("trust", anyString, "How the sender's key was verified: pinned, new (not pinned yet) or former."),
 	optional("signed", route.Bool, "It is true if the sender's organisation has signed its name and key, and that "+
 		"statement has not expired. Otherwise it is absent."),
 	optional("principal", anyString, "The name in the sender's TLS certificate, as the nodes report it."),

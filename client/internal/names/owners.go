@@ -15,7 +15,7 @@ import (
 )
 
 // CheckOwner returns the claim of a mailbox's owner, with what organisations have signed about it. It fails unless the
-// name and the title are signed. An operator cannot check either, and [Directory.CheckOwnSignature] lets it seal nothing.
+// name and the title are signed. An operator can check neither, and so may seal nothing.
 func (d *Directory) CheckOwner(ctx context.Context, owner *pinstore.Claim, mailbox string,
 ) (pinstore.OwnerClaim, error) {
 	claim := pinstore.OwnerClaim{Claim: *owner, Mailbox: mailbox}
@@ -195,7 +195,7 @@ func whyUnsigned(v org.Verdict) (reason, hint string) {
 			"If a restore has brought back a former key, the owner runs: sealmq mailbox create MAILBOX --ensure. " +
 				"After a theft, it takes its mailboxes back: sealmq mailbox reclaim --yes. If the service has a new " +
 				"key, " + sign
-	case !v.Until.IsZero():
+	case !v.Until.IsZero() && !v.Since.Equal(org.UnknownSince):
 		return "was signed only until " + v.Until.Format(time.DateOnly),
 			"If the service should still have access, run this where the organisation's key is: sealmq renew NAME"
 	}

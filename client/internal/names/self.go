@@ -3,6 +3,7 @@ package names
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
@@ -49,14 +50,15 @@ func (d *Directory) FindOwnExpiry() time.Time {
 	self, now := d.ownClaim(), d.host.Now()
 	q, err := d.newLookup(self.Name, "")
 	v := org.Judge(d.updateName(q, nil).keys, self.Name, self.Keys(), now)
-	if err != nil || v.Other || now.Before(v.Until) {
+	if err != nil || v.Other || now.Before(v.Until) || v.Since.Equal(org.UnknownSince) {
 		return time.Time{}
 	}
 	return v.Until
 }
 
 // CheckOwnSignature returns an error if no organisation has ever signed the client's key, so that no receiver would
-// open its message. An expired name passes, because a renewal opens the messages that were sent meanwhile.
+// open its message. An expired name passes, because a renewal opens the messages that were sent meanwhile. A
+// signature for stored mail only does not.
 func (d *Directory) CheckOwnSignature(ctx context.Context, owner *pinstore.Claim) *errs.Error {
 	m, err := d.host.Membership()
 	switch {
@@ -67,7 +69,7 @@ func (d *Directory) CheckOwnSignature(ctx context.Context, owner *pinstore.Claim
 	case owner != nil && d.isSelf(owner):
 		return nil
 	}
-	self, now := d.ownClaim(), d.host.Now()
+	self := d.ownClaim()
 	q, err := d.newLookup(self.Name, "")
 	if err != nil {
 		return err
@@ -75,7 +77,8 @@ func (d *Directory) CheckOwnSignature(ctx context.Context, owner *pinstore.Claim
 	if m.Name != nil && self.HasHadKey(m.Name.Subject, m.Name.Key) {
 		return nil // The nodes may still be storing that statement.
 	}
-	if org.Judge(d.updateName(q, nil).keys, self.Name, self.Keys(), now).EverSigned() {
+	isOwn := func(s *org.Statement) bool { return self.HasHadKey(s.Subject, s.Key) && !s.Since.Equal(org.UnknownSince) }
+	if slices.ContainsFunc(d.updateName(q, nil).keys, isOwn) {
 		return nil
 	}
 	ctx, stop := context.WithTimeout(ctx, LookupTimeout)
@@ -85,7 +88,7 @@ func (d *Directory) CheckOwnSignature(ctx context.Context, owner *pinstore.Claim
 		return errs.As(failed)
 	}
 	for _, b := range shown { // Receivers may believe another organisation about this name, and verify for themselves.
-		if s, err := org.ParseAny(b); err == nil && self.HasHadKey(s.Subject, s.Key) {
+		if s, err := org.ParseAny(b); err == nil && isOwn(s) {
 			return nil
 		}
 	}

@@ -105,7 +105,7 @@ func (d *Directory) collectEvidence(ctx context.Context, sender *pinstore.Claim)
 	return claim, nil
 }
 
-// findEndOfPins returns by when a message must have been stored for a pin to stand in for a signature. Zero sets no end.
+// findEndOfPins returns the last time of storing for which a pin stands in for a signature. Zero sets no end.
 func (d *Directory) findEndOfPins(by authority, v org.Verdict) time.Time {
 	switch {
 	case d.Exported && !v.EverSigned(): // The pins open such a message without a cluster too.

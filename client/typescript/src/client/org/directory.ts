@@ -76,6 +76,9 @@ const FINISH_MOVE =
 /** Whether a refusal may be due to an unfinished move to signed names. */
 export const isBeforeMove = (refusal: SealMQError): boolean => refusal.hint?.startsWith(FINISH_MOVE) === true
 
+/** Whether a name was signed only for the messages that its key had stored before. No renewal extends it. */
+const isEarlier = ({ since }: { since: number }): boolean => since === 1
+
 const awaitsMove = (by?: Authority): boolean => by !== undefined && !by.chosen && !by.since
 
 const explain = (by: Authority | undefined, hint: string): string => (awaitsMove(by) ? FINISH_MOVE + hint : hint)
@@ -203,7 +206,8 @@ export class Directory {
     if (!credentials.membership) throw new SealMQError('permission_denied', 'only a service can send')
     if (owner?.is(self.name, self.key)) return
     // The nodes may still be storing the statement in the certificate.
-    const isOwn = (s?: Statement) => s?.subject === self.name && self.keys.includes(s.key ?? '')
+    const isOwn = (s?: Statement) =>
+      s?.subject === self.name && self.keys.includes(s.key ?? '') && !isEarlier(s)
     if (isOwn(credentials.membership.name) || this.#recall(lookup).keys.some(isOwn)) return
     // Receivers may believe another organisation about this name, and verify for themselves.
     if ((await this.#fetch(lookup)).flatMap(parsed).some(isOwn)) return
@@ -218,7 +222,7 @@ export class Directory {
   takeExpiryWarning(): SealMQError | undefined {
     const [now, lookup] = [Date.now(), this.#lookupFor(this.self.name, '')]
     const { other, past } = verdictOf(this.#recall(lookup).keys, this.self.keys, now)
-    if (other || !past || now < past.until || now - this.#warnedOfExpiry < HOUR) return
+    if (other || !past || isEarlier(past) || now < past.until || now - this.#warnedOfExpiry < HOUR) return
     this.#warnedOfExpiry = now
     const detail = `this service's signed name expired on ${dateOf(past.until)}, so receivers refuse its new messages`
     const hint = `They open once this is run where the organisation's key is: sealmq renew ${shellWord(lookup.name)}`
@@ -442,6 +446,6 @@ function whyUnsigned({ other, past }: Verdict, by?: Authority): [reason: string,
     `theft, it takes its mailboxes back: sealmq mailbox reclaim --yes. If the service has a new key, ${sign}`
   if (other) return ['is not the key that the organisation has signed for this name', explain(by, repair)]
   const renew = "If the service should still have access, run this where the organisation's key is: sealmq renew NAME"
-  if (past) return [`was signed only until ${dateOf(past.until)}`, explain(by, renew)]
+  if (past && !isEarlier(past)) return [`was signed only until ${dateOf(past.until)}`, explain(by, renew)]
   return ['is not signed by the organisation', explain(by, `If the service is genuine, ${sign}`)]
 }
