@@ -572,7 +572,7 @@ func (w queueWorld) testWithoutLabels(t *testing.T) {
 	url := w.shop.create("older")
 	w.failGet.Store(uint32(wire.CodeUnsupported))
 	text := w.shop.fails("UnsupportedOperation", "GetQueueAttributes", obj{"QueueUrl": url})
-	if !strings.Contains(text, "upgrade finish") {
+	if !strings.Contains(text, "sealmq doctor") {
 		t.Errorf("the error does not say what to do: %s", text)
 	}
 	w.failGet.Store(uint32(wire.CodeInternal))

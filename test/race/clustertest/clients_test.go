@@ -27,7 +27,8 @@ func testOneAddressStandsForTheCluster(t *testing.T) {
 			t.Errorf("the address leads to %s, and the client is connected to %q", name, nodes)
 		}
 		Try(c.Send(t.Context(), "box", nil)).In(t)
-		if dialed := d.Reset(""); slices.Contains(dialed, o.Client.Address) || len(dialed) > 1 {
+		// It needs the leader of the mailbox, and that of the signed names.
+		if dialed := d.Reset(""); slices.Contains(dialed, o.Client.Address) || len(dialed) > 2 {
 			t.Errorf("with a connection to %s, the client has dialed %v", name, dialed)
 		}
 		c.Close()

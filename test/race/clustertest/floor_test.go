@@ -14,6 +14,7 @@ import (
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/release"
 	. "github.com/sealmq/sealmq/test/fixture"
+	"github.com/sealmq/sealmq/test/harness"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -92,6 +93,7 @@ func TestNewClusterHasTodaysDefaultsWithAMajority(t *testing.T) {
 		}
 		Check(t, p.Start("n3"))
 		p.Admin = p.Connect("admin", pki.Human)
+		Check(t, harness.Grant(t.Context(), p.Admin, p.Dir, "ada", "manage", ">"))
 		if s := p.Finds(NothingFound); s.Health != admin.HealthOK || !s.Upgraded() {
 			t.Errorf("with the third node, the status is %+v", s)
 		}
