@@ -33,7 +33,7 @@ func (d *diagnosis) checkCertificateDates(subject string, c wire.CertificateInfo
 			advise(there + "sealmq authority new; then switch, renew --offline, finish --offline, and copy the files")
 	case c.Authority:
 		d.add(escalate(authorityEndsSoon), subject, "the %s CA expires at %s", c.Kind, until).
-			advise(there + "sealmq authority new")
+			advise(there + "sealmq authority new, and then all other steps of the rotation: sealmq authority --help")
 	case now > c.UntilMillis:
 		d.add(certificateEnded, subject, "the %s certificate expired at %s", c.Kind, until).
 			advise(there + "sealmq renew. If the cluster has no quorum, add --offline and copy the files")
@@ -126,7 +126,8 @@ func (d *diagnosis) checkNodeCertificates() {
 		if len(all) > 1 {
 			d.add(authoritySuccession, kind, "%s\n%s",
 				d.describeAuthorityUse(all[0]), d.describeAuthorityUse(all[len(all)-1])).
-				advise("to see the next step: sealmq authority ls")
+				advise("sealmq authority ls shows how far the rotation is. It ends when the nodes have the files " +
+					"from its last step: sealmq authority --help")
 		}
 	}
 }

@@ -16,8 +16,9 @@ import (
 
 // Env is what the package needs from the program that runs it. All fields must be set.
 type Env struct {
-	Say  func(format string, args ...any) // reports something that the operator should know
-	Warn func(text string)                // is like Say, even if the operator has asked for quiet
+	Say   func(format string, args ...any) // reports something that the operator should know
+	Warn  func(text string)                // is like Say, even if the operator has asked for quiet
+	Leave func(part error)                 // reports a part of the job that is not done
 	// ShowProgress shows how far some work is, until stop is called.
 	ShowProgress func(what string, p *backup.Progress) (stop func())
 	// Ask connects to the running cluster, and calls request with a time limit.

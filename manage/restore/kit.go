@@ -125,7 +125,8 @@ func (k *KitWriter) assembleKit(ctx context.Context) (_ *backup.Kit, d api.Backu
 	}
 	certificates, unread := files.AddIssued(k.CA)
 	for _, err := range unread {
-		k.Warn("warning: a certificate is missing from the kit: " + err.Error())
+		k.Leave(fail.UnfinishedBy(err, "repair or remove that file, and create the kit again",
+			"a certificate is missing from the kit"))
 	}
 	for _, n := range now.Nodes {
 		if now.Votes(n.Node) {

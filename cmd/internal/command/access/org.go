@@ -245,6 +245,7 @@ right. An erased name and a revoked key are refused.`,
 			return fail.Usage("service name: %v", err)
 		}
 		var s *org.Statement
+		mayBeMistyped := !*earlier && o.isUnknownHere(found, args[0])
 		switch {
 		case !*earlier:
 			s, err = o.operator.SignName(ctx, found, args[0], key, time.Duration(o.life), *routine)
@@ -256,8 +257,21 @@ right. An erased name and a revoked key are refused.`,
 		if err != nil {
 			return err
 		}
+		if mayBeMistyped {
+			o.Leave(o.With(ctx, func(ctx context.Context, c *client.Client) error {
+				return o.Access(c).CheckKnown(ctx, args[0], "remove this name with sealmq org withdraw NAME")
+			}))
+		}
 		return o.Out.Document(api.StatementsOf(s))
 	})
+}
+
+// isUnknownHere reports whether a name has neither a signature nor a certificate in the directory. It reports false
+// without the CAs or the cluster, because only both together know every service.
+func (o *orgCommand) isUnknownHere(found *ca.Organisation, name string) bool {
+	signed, _ := found.Name(name) // Signing reports a damaged file.
+	return signed == nil && !o.operator.Offline && ca.HasAuthorities(o.operator.Dir) &&
+		len(ca.OpenRegister(o.operator.Dir).Of(name)) == 0
 }
 
 func checkTitle(subject, resource string) error {

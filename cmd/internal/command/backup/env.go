@@ -17,7 +17,7 @@ import (
 // newEnv returns the environment in which package restore reports to this invocation, and reaches its cluster.
 func newEnv(a *cli.App) restore.Env {
 	return restore.Env{
-		Say: a.Out.Say, Warn: a.Out.Line, Ask: a.With, WebKeys: webKeys{},
+		Say: a.Out.Say, Warn: a.Out.Line, Leave: a.Leave, Ask: a.With, WebKeys: webKeys{},
 		ShowProgress: func(what string, p *backup.Progress) func() { return showProgress(a, what, p) },
 	}
 }
