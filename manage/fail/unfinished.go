@@ -23,7 +23,10 @@ func UnfinishedBy(cause error, next, format string, args ...any) error {
 		return nil
 	}
 	p := Explain(cause)
-	return Unfinished(strings.TrimSpace(p.Hint+"\n"+next), "%s: %s", fmt.Sprintf(format, args...), p.Message)
+	if !strings.Contains(p.Hint, "command again") {
+		p.Hint = strings.TrimSpace(p.Hint + "\n" + next)
+	}
+	return Unfinished(p.Hint, "%s: %s", fmt.Sprintf(format, args...), p.Message)
 }
 
 // IsUnfinished reports whether an error is from [Unfinished], so that the command has a result to show.
