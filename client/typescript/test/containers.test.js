@@ -46,7 +46,7 @@ async function start(t, options) {
   return client
 }
 
-test('a client without any file sends and receives, and says what it cannot keep', async (t) => {
+test('a client without any file sends and receives', async (t) => {
   const options = await given('cat')
   const files = readdirSync(cluster.path('c/id/cat'))
   const first = await start(t, options)
@@ -57,10 +57,7 @@ test('a client without any file sends and receives, and says what it cannot keep
   const { id, ca, nodes } = options.cluster
   const second = await start(t, { ...options, cluster: { id, ca, address: nodes.n1 } })
   assert.deepEqual(await take(second, 'cat'), ['after a restart'])
-  assert.deepEqual(
-    first.troubles.map((e) => e.detail),
-    ['new pins are lost when the process exits'],
-  )
+  assert.deepEqual(first.troubles, [])
   const local = first.ensureMailbox('cat.local', { settings: { keys: 'local' } })
   await assert.rejects(local, { code: 'config', hint: /option storage/ })
   await first.ensureMailbox('cat.local')
