@@ -60,7 +60,7 @@ for (const name of ['stray', 'known']) await cluster.go(`org sign ${name} ${awai
 for (const words of ['bob bob', 'bob news.bob', 'stray news.stray']) await cluster.go(`org title ${words}`)
 
 test('a sender whose name was never signed fails at the send, except to its own mailbox', async () => {
-  await withoutKey(() => cluster.identity('alone'))
+  await withoutKey(() => cluster.unfinished('id new alone'))
   const alone = await service('alone')
   const hint = new RegExp(`sealmq org sign alone ${await keyOf('alone')}$`)
   await assert.rejects(alone.send('bob', 'x'), { code: 'key_changed', hint })
