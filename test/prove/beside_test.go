@@ -160,7 +160,6 @@ func (c *cluster) listers(as string) (all []greed) {
 	for range 4 {
 		lister := c.connect(as)
 		all = append(all, func(ctx context.Context) (int, error) {
-			//lint:ignore SA1019 only this call asks for the largest page
 			_, _, err := lister.ListMailboxes(ctx, "", "", wire.PageItems)
 			return 1, err
 		})

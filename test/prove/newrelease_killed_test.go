@@ -72,7 +72,8 @@ type killedLoad struct {
 // findFollower returns a node that does not lead the mail group, and is not the given one.
 func (l *killedLoad) findFollower(other string) string {
 	names := []string{"n1", "n2", "n3"}
-	return names[slices.IndexFunc(names, func(name string) bool { return name != other && name != l.leader(mailGroup) })]
+	isFollower := func(name string) bool { return name != other && name != l.leader(mailGroup) }
+	return names[slices.IndexFunc(names, isFollower)]
 }
 
 // do runs commands as the service, with "#" replaced by the number of a round.

@@ -77,7 +77,7 @@ func (v *visit) listMailboxes() (list listView[mailboxRow], next string, _ error
 	if plain {
 		after = v.Get("after")
 	}
-	//lint:ignore SA1019 Every group reads a whole page, and the pages of the iterator are much larger than ours.
+	// Every group reads a whole page, and the pages of the iterator are much larger than ours.
 	boxes, next, err := v.Client.ListMailboxes(v.ctx, prefix, after, pageSize)
 	if err != nil {
 		return list, "", err
@@ -130,7 +130,7 @@ func showMailboxes(v *visit) (err error) {
 	}{visit: v, Troubles: map[string]wire.Troubles{}}
 	onlyUnhealthy := v.Get("only") != ""
 	if onlyUnhealthy {
-		//lint:ignore SA1019 This request only shows that the session still has access.
+		// This request only shows that the session still has access.
 		_, _, err = v.Client.ListMailboxes(v.ctx, "", "", 1)
 	} else {
 		d.All, d.Next, err = v.listMailboxes()
