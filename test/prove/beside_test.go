@@ -19,6 +19,7 @@ import (
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/tree"
+	"github.com/sealmq/sealmq/test/harness"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -50,9 +51,7 @@ func TestBesideGreedyClients(t *testing.T) {
 	c.people("owner", "nobody", "few")
 	operator := c.connect("admin")
 	for _, g := range [][3]string{{"owner", "manage", "a.>"}, {"few", "stat", "*.none"}} {
-		_, _, err := admin.New(operator).EnsureGrant(t.Context(),
-			admin.GrantSpec{Subject: g[0], Actions: g[1], Resource: g[2]})
-		must(t, err)
+		must(t, harness.Grant(t.Context(), operator, c.Dir, g[0], g[1], g[2]))
 	}
 	owner, made := c.connect("owner"), 0
 	create := func(ctx context.Context) (int, error) {

@@ -15,7 +15,6 @@ import (
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/client"
-	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/tree"
@@ -141,10 +140,7 @@ func (c *cluster) people(more ...string) {
 	for name, role := range roles {
 		must(c.t, harness.CreateIdentity(c.Dir, name, role, 0))
 	}
-	operator := c.connect("admin")
-	spec := admin.GrantSpec{Subject: "prove", Actions: "manage", Resource: "prove.>"}
-	_, _, err := admin.New(operator).EnsureGrant(c.t.Context(), spec)
-	must(c.t, err)
+	must(c.t, harness.Grant(c.t.Context(), c.connect("admin"), c.Dir, "prove", "manage", "prove.>"))
 }
 
 func (c *cluster) connect(as string) *client.Client {

@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -131,32 +132,45 @@ func (c *cluster) checkStoredMail() (confirmed int) {
 			stored[box.Owner] += n
 		}
 	}
+	delete(mailboxes, "lost") // Nobody has the keys of this mail until a command reclaims them.
 	exports := t.TempDir()
 	open := func(as, owner string) {
 		t.Helper()
 		out, exit, said := c.capture(as + " unpack --online " + filepath.Join(exports, owner))
-		if opened := strings.Count(out, `"kind":"Unpacked"`); exit != 0 || opened != stored[owner] {
-			t.Errorf("%s opens %d of %d messages, and exits with %d: %s", as, opened, stored[owner], exit, said)
+		// An export also has the messages that have expired, and are not deleted yet.
+		if opened := strings.Count(out, `"kind":"Unpacked"`); exit != 0 || opened < stored[owner] {
+			t.Errorf("%s reads %d of %d messages, and exits with %d: %s", as, opened, stored[owner], exit, said)
 		}
 	}
+	confirmations := map[string]bool{}
 	for owner, names := range mailboxes {
 		as := c.copyService(owner, true)
 		c.command(as + " export --to " + filepath.Join(exports, owner) + names)
-		open(as, owner)
+		var unsigned struct{ Items []unsignedKey }
+		c.decode(c.command(as + " trust unsigned")[0], &unsigned)
+		for _, key := range unsigned.Items {
+			confirmations[key.Command] = true
+		}
+		// An owner that has never received has no pin that could stand in for a signature.
+		if !slices.ContainsFunc(unsigned.Items, func(key unsignedKey) bool { return !key.Pinned }) {
+			open(as, owner)
+		}
+	}
+	for command := range confirmations {
+		c.follow(command)
 	}
 	for owner := range mailboxes {
-		as := c.copyService(owner, false)
-		var unsigned struct{ Items []struct{ Command string } }
-		c.decode(c.command(as + " trust unsigned")[0], &unsigned)
-		for _, sender := range unsigned.Items {
-			c.follow(sender.Command)
-			confirmed++
-		}
-		open(as, owner)
-		shown("released messages opened with and without pins", stored[owner])
-		t.Logf("%s: %d messages, %d confirmed keys", owner, stored[owner], len(unsigned.Items))
+		open(c.copyService(owner, false), owner)
+		shown("released messages opened without pins", stored[owner])
+		t.Logf("%s opens %d messages after %d confirmations", owner, stored[owner], len(confirmations))
 	}
-	return confirmed
+	return len(confirmations)
+}
+
+// unsignedKey is a part of what "trust unsigned" prints.
+type unsignedKey struct {
+	Command string
+	Pinned  bool
 }
 
 // copyService copies the credentials of a service to another directory, and returns the flags that use the copy.

@@ -12,7 +12,8 @@ import (
 
 // Clients may be upgraded before or after the nodes. Programs of the previous release and of today work on each other's
 // files and nodes: with nodes of the release, with new ones before the upgrade is finished, and after it. Whoever sent
-// and received last, the other one goes on, in mailboxes that either has made.
+// and received last, the other one goes on, in mailboxes that either has made. That holds before and after the
+// migration to signed names, which a node of the release survives.
 func TestClientsUpgradeFirstOrLast(t *testing.T) {
 	released, present := buildPrevious(t), build(t, "../..")
 	dir := filepath.Join(t.TempDir(), "cluster")
@@ -69,7 +70,12 @@ func TestClientsUpgradeFirstOrLast(t *testing.T) {
 	}
 	exchange("new nodes, upgrade not finished")
 	exchangeOnTopic(older, newer, "new nodes, upgrade not finished")
-	newer.commands("--as admin block shop", "--as admin unblock shop")
+	newer.commands("--as admin block shop", "--as admin unblock shop", "org init")
+	for _, c.Binary = range []string{released, present} {
+		c.shutDown([]string{c.Nodes[0].Name})
+		c.start()
+		exchange("new nodes, names migrated")
+	}
 	newer.commands("upgrade finish --yes", "--as billing mailbox set billing.older keys=cluster",
 		"--as billing mailbox set billing.newer keys=cluster")
 	exchange("new nodes")
@@ -83,11 +89,5 @@ func TestClientsUpgradeFirstOrLast(t *testing.T) {
 
 	must(t, os.RemoveAll(filepath.Join(dir, "id", "billing")))
 	newer.commands("id new billing --replace --yes")
-	for _, by := range clients {
-		if said := refused(by, "--as shop send billing.older no"); !strings.Contains(said, "trust accept") {
-			t.Errorf("to an identity that nobody has accepted: %s", said)
-		}
-	}
-	older.commands("--as shop trust accept billing")
 	exchange("new nodes, a new identity")
 }

@@ -4,6 +4,7 @@ package prove
 
 import (
 	"maps"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/tree"
 )
 
 // drillCommand takes the same arguments as a restore, to say which backup is meant and how to open it.
@@ -37,7 +39,8 @@ func TestReleasedBackupsRestoreToTheFloor(t *testing.T) {
 			c.checkRestoredMailboxes(report)
 			c.checkBodies()
 			if filepath.Base(answers) == answersFile {
-				got := lost.command("--as billing recv billing.signed --max 100 --wait 30s")
+				c.adoptServices(lost)
+				got := c.command("--as billing recv billing.signed --max 100 --wait 30s")
 				if !includes(got, document(t, `[{"body":"c2lnbmVk"},{"body":"c2Vjb25k"}]`)) {
 					t.Errorf(`in place of "signed" and "second" comes %v`, got)
 				}
@@ -45,6 +48,15 @@ func TestReleasedBackupsRestoreToTheFloor(t *testing.T) {
 			shown("backups of releases restored", 1)
 		})
 	}
+}
+
+// adoptServices moves the services of a lost cluster to the restored one, and migrates that as the restore advises.
+func (c *cluster) adoptServices(lost *cluster) {
+	c.t.Helper()
+	for _, name := range []string{"billing", "shop", "lab"} {
+		must(c.t, os.Rename(tree.IdentityDir(lost.Dir, name), tree.IdentityDir(c.Dir, name)))
+	}
+	c.migrate()
 }
 
 // restoreToOneNode restores a backup of a cluster that does not run, and opens the new cluster. Its node has the

@@ -252,8 +252,16 @@ func leaveOutChance(document any) {
 		if d["kind"] == "BackupStatus" {
 			keepFields(d, "kind", "signer", "drill", "newer_backups") // The rest describes the running nodes.
 		}
+		if d["name"] == "billing.long" {
+			delete(d, "keys_until") // Its owner renews the keys when the test first reads the stored mail.
+		}
+		if d["kind"] == "Unpacked" && d["trust"] == "former" {
+			d["trust"] = "pinned" // Releases up to 0.7.0 unpacked offline, and did not learn of a rekey.
+		}
 		if d["kind"] == "BackupLedger" {
-			delete(d, "time") // It is that of the backup, which an earlier command may have created.
+			// These are those of the backup, which earlier commands may have created.
+			delete(d, "time")
+			delete(d, "number")
 		}
 		if d["name"] != nil {
 			// These sentences explain the name, and may be reworded.
@@ -434,7 +442,9 @@ func includes(is, released any) bool {
 	case map[string]any:
 		is, _ := is.(map[string]any)
 		for key, value := range released {
-			if !includes(is[key], value) {
+			// Releases up to 0.7.0 saved no pins beside a credentials file, so each command met the sender anew.
+			isRemembered := key == "trust" && value == "new" && is[key] == "pinned"
+			if !isRemembered && !includes(is[key], value) {
 				return false
 			}
 		}
