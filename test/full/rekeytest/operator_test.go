@@ -30,10 +30,10 @@ var (
 		words *regexp.Regexp
 		command
 	}{
-		{regexp.MustCompile(`service update FILE --stolen`), stolen},
+		{regexp.MustCompile(`service update \S+ --stolen`), stolen},
 		{regexp.MustCompile(`id rekey --prepare`), prepare},
 		{regexp.MustCompile(`id rekey --switch`), switchKey},
-		{regexp.MustCompile(`FILE id rekey|interrupted, run it again`), rekeyNow},
+		{regexp.MustCompile(`FILE id rekey|id rekey --yes|interrupted, run it again`), rekeyNow},
 		{regexp.MustCompile(`mailbox reclaim`), reclaim},
 		{regexp.MustCompile(`service update FILE --new-key`), newTLSKey},
 	}
