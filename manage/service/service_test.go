@@ -163,7 +163,8 @@ func TestOneFileLastsForYears(t *testing.T) {
 			s.ok(admin.New(s.world.Admin()).ConfirmClock(s.ctx))
 			s.renew()
 		}
-		if left, _ := files.ReadDir(s.path("")); len(left) != 2 || !bytes.Equal(first, s.read("billing")) {
+		left, _ := files.ReadDir(s.path("")) // The two files, and the state directory of the one that was opened.
+		if len(left) != 3 || !bytes.Equal(first, s.read("billing")) {
 			s.Errorf("the clients have written: %v", left)
 		}
 	})

@@ -58,8 +58,9 @@ func (s *site) connectKnowingNewKey() *client.Client {
 
 func TestSenderWaitsForTheSwitch(t *testing.T) {
 	runHalfSwitched(t, func(s *site) {
-		// This sender has the former key's record at hand, and must not go back to it.
-		sender := s.connect(partnerFile)
+		// This sender has the former key's record at hand, and must not go back to it. It starts without the
+		// partner's saved pins, which have the new key.
+		sender := harness.Connect(s, client.FromCredentials(s.read(partnerFile)))
 		_, err := sender.DescribeMailbox(s.ctx, mailboxes[1])
 		s.ok(err)
 		time.Sleep(2 * time.Minute)
