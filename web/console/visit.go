@@ -48,8 +48,19 @@ func (v *visit) warn(format string, args ...any) {
 func (v *visit) access() ops.Access {
 	return ops.Access{
 		Client: v.Client, Say: v.warn, Alert: func(text string) { v.warn("%s", text) },
-		Leave:  func(part error) { v.warn("warning: %v", part) },
+		Leave:  v.warnOfUnfinished,
 		Issued: func() map[string]time.Time { return nil },
+	}
+}
+
+// warnOfUnfinished shows a part of an action that is not done, with its next step. part may be nil.
+func (v *visit) warnOfUnfinished(part error) {
+	switch {
+	case part == nil:
+	case errors.As(part, new(ops.UnknownName)): // Its next step is a flag of the command line.
+		v.warn("warning: %v", part)
+	default:
+		v.warn("warning: %v; %s", part, fail.Explain(part).Hint)
 	}
 }
 
