@@ -113,10 +113,13 @@ test('the error names a full subscriber, which is skipped soon after its removal
 
 test('the earlier owner of a name does not decide about a copy', async () => {
   await ann.ensureMailbox('again.ann')
-  await bob.ensureMailbox('again.taken')
-  await ann.send('again.taken', 'This opens a session with an owner that has no title.')
+  await subscribe(bob, 'bob', 'again.taken')
+  await ann.send('again.taken', 'This opens a session with an owner that will lose its title.')
   await bob.deleteMailbox('again.taken')
-  await subscribe(cat, 'cat', 'again.taken')
+  await cluster.go('org withdraw bob again.taken')
+  // A pin does not yield to a title for a pattern.
+  await cluster.go('org title cat again.* --yes')
+  await cat.ensureMailbox('again.taken')
   // The new owner is a subscriber, so its conflict with the pins is a failure, and no reason to skip it.
   await assert.rejects(ann.publish('again.*', 'x'), { code: 'key_changed', message: /"cat"/, skipped: [] })
 })
