@@ -13,9 +13,11 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/test/harness"
 )
+
+// exitPartial is the exit code of a command that did a part of its job.
+const exitPartial = 9
 
 // cluster is a cluster on loopback whose nodes are processes. It plays the operator.
 type cluster struct {
@@ -128,7 +130,7 @@ func (c *cluster) do(ctx context.Context, words []string) error {
 		return c.restore(ctx)
 	case len(words) > 1 && words[0] == "partly":
 		err := c.Run(ctx, words[1:]...)
-		if exit, is := errors.AsType[*exec.ExitError](err); is && exit.ExitCode() == fail.ExitPartial {
+		if exit, is := errors.AsType[*exec.ExitError](err); is && exit.ExitCode() == exitPartial {
 			return nil
 		}
 		return err

@@ -77,7 +77,9 @@ func (d *Directory) CheckOwnSignature(ctx context.Context, owner *pinstore.Claim
 	if m.Name != nil && self.HasHadKey(m.Name.Subject, m.Name.Key) {
 		return nil // The nodes may still be storing that statement.
 	}
-	isOwn := func(s *org.Statement) bool { return self.HasHadKey(s.Subject, s.Key) && !s.Since.Equal(org.UnknownSince) }
+	isOwn := func(s *org.Statement) bool {
+		return self.HasHadKey(s.Subject, s.Key) && !s.Since.Equal(org.UnknownSince)
+	}
 	if slices.ContainsFunc(d.updateName(q, nil).keys, isOwn) {
 		return nil
 	}

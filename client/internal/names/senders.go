@@ -95,8 +95,8 @@ func (d *Directory) collectEvidence(ctx context.Context, sender *pinstore.Claim)
 	case d.Offline:
 		claim.Unverified = d.Unverified
 		claim.Unsigned = sender.Unsigned("is not pinned, and its signed name cannot be looked up without the cluster",
-			"Repeat this when the cluster answers, or pin the key in place of any other with sealmq trust add. To open "+
-				"the message without knowing who sent it, add --unverified")
+			"Repeat this when the cluster answers, or pin the key in place of any other with sealmq trust add. "+
+				"To open the message without knowing who sent it, add --unverified")
 	default:
 		claim.Unsigned = by.explain(sender.Unsigned(whyUnsigned(v)))
 		claim.PinCountsUntil = d.findEndOfPins(by, v)

@@ -168,8 +168,8 @@ func (c *SenderClaim) refuseUnsigned(pinned bool) *errs.Error {
 	}
 	advised := c.withTrustCommand(c.Unsigned, command)
 	if !c.Verdict.EverSigned() {
-		advised.Hint += fmt.Sprintf(". To open them for every receiver, run this where the organisation's key is: "+
-			"sealmq org sign %s %x --earlier", shell.Quote(c.Name), c.Key)
+		advised.Hint += fmt.Sprintf(". In place of that, confirm the key with its owner, and open them for every "+
+			"receiver where the organisation's key is: sealmq org sign %s %x --earlier", shell.Quote(c.Name), c.Key)
 	}
 	return advised
 }

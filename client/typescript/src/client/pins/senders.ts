@@ -77,8 +77,8 @@ function judgeByEvidence(all: Pinned, changes: Change[], c: Claim, evidence: Evi
   const accept = (standing: Standing) => extendOverlap(c, acceptanceOf(c, standing), pinOf(all, c.name), evidence)
   if (!unsigned) return accept(judge(all, changes, c, { by, signed }))
   const forAll =
-    ". To open them for every receiver, run this where the organisation's key is: " +
-    `sealmq org sign ${shellWord(c.name)} ${c.key} --earlier`
+    '. In place of that, confirm the key with its owner, and open them for every receiver ' +
+    `where the organisation's key is: sealmq org sign ${shellWord(c.name)} ${c.key} --earlier`
   const late = advise(c, unsigned.error, pinOf(all, c.name) ? 'allow-earlier' : 'add', verdict.past ? '' : forAll)
   const proposed: Change[] = []
   let byPin: Acceptance
