@@ -34,7 +34,7 @@ func (h host) testShare() {
 		allow sealmq-verify SupplementaryGroups=sealmq-backups
 		allow sealmq-prune SupplementaryGroups=sealmq-backups ReadWritePaths=/mnt/backups`)
 	h.onCA(createBackupKeys + h.readBlocks(deployPage, "sealmq init", "node install") + "cd\n" +
-		h.readBlocks("operating/backups.md", "--to /mnt/backups") + "sealmq backup create")
+		h.readBlocks("operating/backups.md", "--to /mnt/backups") + "sealmq backup schedule --every off")
 	h.expect(h.onNode(`find /mnt/backups/sealmq -printf '%y %m %g\n' | sort -u`),
 		`^d 2770 sealmq-backups\nf 660 sealmq-backups\n$`)
 	h.expect(h.onNode("find /etc/sealmq /var/lib/sealmq -type d -perm /077"), `^$`)

@@ -11,7 +11,7 @@ import (
 
 // After "backup finish", the packaged prune deletes the former cluster's backups, but not before six days have passed,
 // and not while they may be the only intact ones.
-func TestPruneReachesTheFormerCluster(t *testing.T) {
+func TestPruneReachesTheFormerBackups(t *testing.T) {
 	dir, binary, began := filepath.Join(t.TempDir(), "cluster"), buildWithClock(t, "../.."), time.Now()
 	setClock(t, began)
 	initialize(t, binary, dir, 1)
