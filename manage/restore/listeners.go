@@ -74,11 +74,17 @@ func chooseListeners(setup *backup.Setup, m broker.Member, all []broker.Member) 
 	return chosen
 }
 
-// admitHost extends an allow-list among some settings by the host of an address, if that host is an IP address.
+// admitHost extends an allow-list among some settings by the host of an address, if that host is an IP address and the
+// list has room.
 func admitHost(settings map[string]string, key, address string) {
 	ranges, _ := ingress.ParseRanges(settings[key])
-	if host, err := netip.ParseAddrPort(address); err == nil && len(ranges) > 0 && !ranges.Contains(host.Addr()) {
-		settings[key] += "," + host.Addr().WithZone("").String()
+	host, err := netip.ParseAddrPort(address)
+	if err != nil || len(ranges) == 0 || ranges.Contains(host.Addr()) {
+		return
+	}
+	longer := settings[key] + "," + host.Addr().WithZone("").String()
+	if _, err := ingress.ParseRanges(longer); err == nil {
+		settings[key] = longer
 	}
 }
 

@@ -18,7 +18,7 @@ func TestPreviousReleaseUsesBackupsWithAllowLists(t *testing.T) {
 	var lists []string
 	for i, n := range c.Nodes {
 		list := `allow = ["127.0.0.0/8"`
-		for j := range 500 {
+		for j := range 99 { // A list has at most 100 ranges.
 			list += fmt.Sprintf(`, "2001:db8:%x:%x::/64"`, i+1, j+1)
 		}
 		lists = append(lists, list+"]\n")

@@ -19,7 +19,7 @@ func (s site) restoreCluster() {
 		s.run(host, s.Find(commands, `(?s)(systemctl disable.*?data.old)`), "")
 	}
 	s.shell(`mv /mnt/ca/mnt/home /mnt/safe; for host in ca 10.0.0.1 10.0.0.3; do new-host $host; done
-		cp -p /mnt/safe/* /mnt/ca/mnt/home`)
+		cp -rp /mnt/safe/* /mnt/ca/mnt/home`)
 	if n := countCommands(s.Find(commands, `(?s)(sealmq backup finish.*?/cluster/context.toml\n)`)); n > 4 {
 		s.Errorf("steps 5 to 7 have %d commands", n)
 	}
