@@ -125,7 +125,7 @@ func (d *dev) serve(ctx context.Context, stop func()) error {
 	if err := d.web.prepare(d.dir, d.port == 0); err != nil {
 		return err
 	}
-	cluster, fresh, err := d.cluster()
+	cluster, fresh, err := d.cluster(ctx)
 	if err != nil {
 		return err
 	}
@@ -204,7 +204,7 @@ func (d *dev) start(ctx context.Context, cluster *local.Cluster, fresh bool) (*p
 }
 
 // cluster creates a cluster in d.dir, or opens the one that is already there.
-func (d *dev) cluster() (c *local.Cluster, fresh bool, err error) {
+func (d *dev) cluster(ctx context.Context) (c *local.Cluster, fresh bool, err error) {
 	if err = local.CheckEmpty(d.dir); err == nil {
 		c, err = provision.NewCluster(
 			local.Options{Dir: d.dir, Nodes: d.nodes, Port: d.port, Version: api.BuildVersion().Version}, "data")
@@ -226,6 +226,9 @@ func (d *dev) cluster() (c *local.Cluster, fresh bool, err error) {
 	if d.nodesGiven && d.nodes != len(configs) {
 		return nil, false, fail.Usage("%s contains a cluster of %s: omit --nodes, or choose another --data",
 			d.dir, api.NodeCount(len(configs)))
+	}
+	if err := d.renewOwnCertificates(ctx); err != nil { // A configuration with an expired one is refused.
+		return nil, false, err
 	}
 	var nodes []broker.Options
 	for _, file := range configs {

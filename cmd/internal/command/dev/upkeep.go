@@ -24,9 +24,6 @@ const upkeepTimeout = time.Minute
 // keepUp starts an existing cluster, and does what an operator does for a production cluster: it renews what is due or
 // has expired, and migrates a directory from before signed names.
 func (d *dev) keepUp(ctx context.Context, cluster *local.Cluster) error {
-	if err := d.renewOwnCertificates(ctx); err != nil {
-		return err
-	}
 	if _, err := files.Stat(tree.ContextFile(d.dir)); err != nil { // The first start was interrupted.
 		return nil
 	}
