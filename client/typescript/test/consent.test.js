@@ -32,7 +32,10 @@ test('a client without an organisation says what to do, and later fetches its re
   const refusal = { code: 'config', hint: /sealmq org init/ }
   await assert.rejects(newHost('ann-early'), refusal)
   const lazy = await cluster.client(cluster.host('bob', 'bob-early'), { lazy: true })
-  await assert.rejects(lazy.ensureMailbox('early').then(() => lazy.receive('early')), refusal)
+  await assert.rejects(
+    lazy.ensureMailbox('early').then(() => lazy.receive('early')),
+    refusal,
+  )
   await until(() => lazy.health().error?.code === 'config')
   await cluster.unfinished('org init')
   for (const title of ['bob ann.titled', 'bob early', 'ann ann']) await cluster.go(`org title ${title}`)
