@@ -73,7 +73,7 @@ func (p *Plan) withdrawTitle(ctx context.Context, title Scope) error {
 		return err
 	}
 	if owner := p.state.services[title.Subject]; isPattern(title.Subject) || owner != nil && owner.mailboxes > 0 {
-		p.cluster.Say("%s keeps its mailboxes under %s with their messages. Senders that enforce names stop sending "+
+		p.cluster.Say("%s keeps its mailboxes under %s with their messages. Senders stop sending "+
 			"within an hour to those that no other title covers", title.Subject, title.Resource)
 	}
 	if !p.state.signer.CanSign() {

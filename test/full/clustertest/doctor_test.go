@@ -18,6 +18,7 @@ import (
 	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/raftlog/journal"
 	. "github.com/sealmq/sealmq/test/fixture"
+	"github.com/sealmq/sealmq/test/harness"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -83,7 +84,7 @@ func testDoctorFillingDisk(t *testing.T) {
 		o.Testing.TrendEvery = 250 * time.Millisecond
 		o.Testing.DiskBytes = func(string) (int64, int64, error) { return 2 << 40, free.Add(-4 << 30), nil }
 	})
-	p.Finds(`disk_filling n1.* a day .*full in \d.* -> sealmq capacity`)
+	p.Finds(`disk_filling n1.* a day .*full in \d.* -> .*sealmq capacity`)
 }
 
 // slowDisk is a disk whose fsyncs take nearly a second while slow is set.
@@ -221,7 +222,7 @@ func testDoctorDiskThatHangs(t *testing.T) {
 		own := hang[o.Node]
 		o.JournalFS = func(disk journal.FS) journal.FS { return hungDisk{disk, own} }
 	})
-	p.Grant(t, SiteOwner, wire.ActionManage, ">")
+	Check(t, harness.Grant(t.Context(), p.Admin, p.Dir, SiteOwner, "manage,send", ">"))
 	p.Owner = p.Connect(SiteOwner, pki.Service)
 	p.Create("box")
 	p.Finds(NothingFound)

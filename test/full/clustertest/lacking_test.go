@@ -264,7 +264,8 @@ func (l *lacking) operatorCommands() {
 	}
 	// The topic's subscribers have no titles, which the nodes must report even for the groups that they lack.
 	const unsigned = `mailboxes_in_trouble unsigned: "3 mailbox`
-	const expected = `no_kit|no_backups|no_schedule|memory_high|disk_slow|mailbox_check key_unsigned|` + unsigned
+	const expected = `no_kit|no_backups|no_schedule|memory_high|disk_slow|mailbox_check key_unsigned|names_unsigned|` +
+		unsigned
 	const nothingElse = `^((` + expected + `).*\n)*$`
 	if s := l.Finds("no_kit", unsigned, nothingElse); !s.Upgraded() || s.Health != admin.HealthOK || s.CanLose != 1 {
 		t.Errorf("the status is %+v", s)

@@ -54,7 +54,8 @@ func testFromOneToFiveNodesAndBack(t *testing.T) {
 	defer again.Close()
 	var kinds []string
 	for _, e := range Try(admin.New(again).AuditLog(ctx, 0, time.Time{})).In(t).Events {
-		if e.By == "operator/admin" && !strings.HasPrefix(e.Act, "grant") && !strings.HasPrefix(e.Act, "backup") {
+		setUp := strings.HasPrefix(e.Act, "grant") || strings.HasPrefix(e.Act, "backup") || e.Act == "statement_put"
+		if e.By == "operator/admin" && !setUp {
 			kinds = append(kinds, e.Act)
 		}
 	}

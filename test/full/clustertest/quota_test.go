@@ -11,6 +11,7 @@ import (
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/pki"
 	. "github.com/sealmq/sealmq/test/fixture"
+	"github.com/sealmq/sealmq/test/harness"
 )
 
 func TestQuotaCoversAllMailboxesOfAnOwner(t *testing.T) {
@@ -24,7 +25,7 @@ func testQuotaCoversAllMailboxesOfAnOwner(t *testing.T) {
 	for _, name := range names {
 		boxes = append(boxes, s.LargeBox(t, name))
 	}
-	AddGrant(ctx, s.Admin, "other", "manage", "other").In(t)
+	Check(t, harness.Grant(ctx, s.Admin, s.Dir, "other", "manage", "other"))
 	Try(s.Connect("other", pki.Service).CreateMailbox(ctx, "other")).In(t)
 	s.Send(names[2], 0, 1, 10)
 	export := boxes[2].Export()

@@ -55,7 +55,7 @@ func (s *site) complete(c command) {
 			return
 		}
 		problem := fail.Explain(run.err)
-		if problem.Exit != fail.ExitPartial && len(run.changes) > 0 {
+		if problem.Exit != fail.ExitPartial && len(run.changes) > run.remembered {
 			s.Fatalf("%s has refused after the changes %v: %v", c, run.changes, run.err)
 		}
 		if s.followAdvice(run.err); problem.Exit == fail.ExitPartial {

@@ -38,6 +38,7 @@ type process struct {
 	dead        bool
 	steps       int
 	changes     []string
+	remembered  int   // how many of the changes are in the state directory, where even a refused command may pin a key
 	copiesAfter []int // how many copies of the file there were after each number of changes
 
 	said []string
@@ -105,6 +106,11 @@ func (p *process) judgeDiskCall(c simdisk.Call) simdisk.Fault {
 	}
 	if !p.admitStep(change) {
 		return simdisk.Fault{Err: errors.New("the process is dead")}
+	}
+	if change != "" && strings.Contains(filepath.Dir(c.Path), ".state") {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.remembered++
 	}
 	return simdisk.Fault{}
 }

@@ -343,10 +343,10 @@ func (o *orgCommand) withdraw() *cobra.Command {
 	c := &cobra.Command{
 		Use: "withdraw NAME [PATTERN]", Short: "Withdraw a title, or stop renewing a name", Args: cobra.RangeArgs(1, 2),
 		Long: `Removes a title from the register and from the cluster. Within five minutes, publishers
-skip the mailboxes that it covered. Senders that enforce signed names stop when their
-session ends, by default within an hour. Nodes refuse the title and its renewals from then
-on, also after a restore. "sealmq org title" gives it anew. A compromised node can go on
-showing the title until it expires.
+skip the mailboxes that it covered. Senders stop when their session ends, by default
+within an hour. Nodes refuse the title and its renewals from then on, also after a restore.
+"sealmq org title" gives it anew. A compromised node can go on showing the title until it
+expires.
 
 Without PATTERN, the command removes a name and its titles from the register, so that the
 name expires. To end the access of a service at once, use "sealmq block".`,

@@ -262,7 +262,7 @@ mailboxes by these conditions:
   no_key_record  the owner has published no keys, an hour after creating the mailbox
   paused         sending is paused
   unsigned       the owner lacks a valid signed name or title, so topics skip the mailbox
-                 and senders that enforce signed names refuse it
+                 and senders refuse it
   signature_ending
                  that name or title expires soon`
 

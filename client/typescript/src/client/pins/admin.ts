@@ -78,9 +78,9 @@ export class TrustStore {
   }
 
   /**
-   * Pins a key that you got from its owner, which avoids trust on first use. `principal` is the name in the owner's
-   * certificate, and defaults to `name`. If another key is pinned, the call fails with `key_changed`, and `accept` can
-   * then replace that key. No organisation can move a pin that `add` has set.
+   * Pins a key that you got from its owner. `principal` is the name in the owner's certificate, and defaults to `name`.
+   * If another key is pinned, the call fails with `key_changed`, and `accept` can then replace that key.
+   * No organisation can move a pin that `add` has set.
    */
   async add(name: string, key: string, options: { principal?: string } = {}): Promise<PinInfo> {
     only(options, ['principal'])
