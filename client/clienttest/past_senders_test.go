@@ -123,13 +123,15 @@ func TestOwnMailOutlivesAReplacedIdentity(t *testing.T) {
 
 func TestAcceptedKeyNeedsConsentForHistory(t *testing.T) {
 	ann, sam := annAndSam(t, client.KeepSetting(oneDay))
+	old := sam.id().PublicKey()
+	sure(sure(client.OpenPins(ann.file("pins.toml"))).Add("sam", old, "sam")) // No organisation moves such a pin.
+	ann.restart()
 	sam.send("old")
 	ann.gets("old")
-	old := sam.id().PublicKey()
 	sam.replace()
 	sam.send("new")
 	ann.restart()
-	ann.replaysAs("old pinned false", "refused")
+	ann.replaysAs("old former false", "refused")
 	export, pins := ann.export(), sure(client.OpenPins(ann.file("pins.toml")))
 	sure(pins.Accept("sam"))
 	ann.restart()

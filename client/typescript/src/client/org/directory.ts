@@ -206,8 +206,7 @@ export class Directory {
     if (!credentials.membership) throw new SealMQError('permission_denied', 'only a service can send')
     if (owner?.is(self.name, self.key)) return
     // The nodes may still be storing the statement in the certificate.
-    const isOwn = (s?: Statement) =>
-      s?.subject === self.name && self.keys.includes(s.key ?? '') && !isEarlier(s)
+    const isOwn = (s?: Statement) => s?.subject === self.name && self.keys.includes(s.key ?? '') && !isEarlier(s)
     if (isOwn(credentials.membership.name) || this.#recall(lookup).keys.some(isOwn)) return
     // Receivers may believe another organisation about this name, and verify for themselves.
     if ((await this.#fetch(lookup)).flatMap(parsed).some(isOwn)) return
