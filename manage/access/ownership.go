@@ -141,7 +141,8 @@ func (o Ownership) explainWithheld(title, rival Scope) error {
 }
 
 // CheckExclusive returns an error if the plan signs a new title that overlaps one which another service has afterwards.
-func (p *Plan) CheckExclusive() error {
+// mayShare allows that, unless the file takes the other title from its service, and only the mode keeps it.
+func (p *Plan) CheckExclusive(mayShare bool) error {
 	after, added := map[Scope]bool{}, map[Scope]bool{}
 	for _, title := range p.state.listAllTitles() {
 		after[title] = true
@@ -160,10 +161,16 @@ func (p *Plan) CheckExclusive() error {
 	}
 	slices.SortFunc(titles, compareScopes)
 	for a, b := range p.state.allOverlaps(titles) {
-		if added[a] {
+		if !added[a] {
+			a, b = b, a
+		}
+		switch {
+		case !added[a]:
+		case p.file.subjects[b.Subject] && !p.file.titles[b] && p.mode == Add:
+			return fail.Exists("nothing was changed, because "+describeOverlap(a, b),
+				"to move the mailboxes as the file says, add --prune. To share them, list both owners")
+		case !mayShare:
 			return newOverlapError(a, b)
-		} else if added[b] {
-			return newOverlapError(b, a)
 		}
 	}
 	return nil

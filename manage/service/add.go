@@ -400,7 +400,7 @@ func (a *addition) checkSigned(ctx context.Context, keys publicKeys) error {
 			return fail.Unfinished("sign it in place of the former key: sealmq service update "+shell.Quote(a.Out.Path),
 				"the new key of %s is not signed, so the former key still works", a.Name)
 		}
-		return identity.CheckSigned(a.organisation, a.Name, keys.identity)
+		return fail.JoinUnfinished(identity.CheckSigned(a.organisation, a.Name, keys.identity), a.checkTitled(ctx))
 	}
 	stored, err := admin.New(a.Client).Statements(ctx)
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/credentials"
+	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/rekey"
@@ -86,6 +87,27 @@ func (o *origin) mergeState(dir string) error {
 		return err
 	}
 	return file.MergeHost(host)
+}
+
+// checkTitled returns an error if a service that returns to its cluster owns a mailbox there without a title.
+func (a *addition) checkTitled(ctx context.Context) error {
+	if !a.Reissue {
+		return nil
+	}
+	registered, err := a.organisation.Statements()
+	if err != nil {
+		return err
+	}
+	for box, err := range a.Client.Mailboxes(ctx, client.MailboxFilter{}) {
+		if err != nil {
+			return err
+		}
+		if box.Owner == a.Name && org.TitleOf(registered, a.Name, box.Name) == nil {
+			return fail.Unfinished("run this command again with the service's --owns",
+				"senders refuse the mailbox %s, because %s has no title for it", box.Name, a.Name)
+		}
+	}
+	return nil
 }
 
 // signFormerKeys keeps the earlier mail of a rekeyed service open when it returns to a cluster with a new organisation.

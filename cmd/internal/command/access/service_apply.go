@@ -167,7 +167,7 @@ func (s *serviceApply) applyFile(ctx context.Context, cluster access.Cluster) er
 	if err := plan.CheckSigning(); err != nil {
 		return err
 	}
-	if err := plan.CheckExclusive(); err != nil && !s.Yes {
+	if err := plan.CheckExclusive(s.Yes); err != nil {
 		return err
 	}
 	sayWarnings(s.App, plan.Warnings)
