@@ -67,7 +67,7 @@ func (d Changes) rows() (rows labeled) {
 	rows.addIf(len(d.ClusterSettings) > 0, "settings", "%s", strings.Join(d.ClusterSettings, " "))
 	rows.addIf(len(d.Recorded) > 0, "stay recorded", "%s", strings.Join(d.Recorded, " "))
 	for _, s := range d.Dropped {
-		rows.addIf(s.Owns == "", "not renewed", "the name %s, which was withdrawn", s.Name)
+		rows.addIf(s.Owns == "", "not renewed", "a key of %s, which was replaced or withdrawn", s.Name)
 		rows.addIf(s.Owns != "", "not renewed", "the title of %s for %s, which was withdrawn or never uploaded",
 			s.Name, s.Owns)
 	}

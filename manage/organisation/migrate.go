@@ -15,6 +15,7 @@ import (
 	"github.com/sealmq/sealmq/manage/doctor"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/renewal"
+	"github.com/sealmq/sealmq/manage/tree"
 )
 
 // A migration brings a running cluster to signed names, and can be repeated. It signs only the keys that it finds on
@@ -44,6 +45,11 @@ func (o *Operator) Migrate(ctx context.Context, found *ca.Organisation) (*api.Or
 	names, err := o.readNames(ctx, found)
 	if err != nil {
 		return nil, cmp.Or(unrenewed, err)
+	}
+	if first, second := org.FindRivals(names.Statements); first != nil && !tree.IsDevelopment(o.Dir) {
+		o.Warn(fmt.Sprintf("warning: %s and %s have overlapping titles, so either can read the other's messages. "+
+			"Unless they are meant to share, run one of these:\n  %s\n  %s", first.Subject, second.Subject,
+			renewal.WithdrawCommand(first), renewal.WithdrawCommand(second)))
 	}
 	left := cmp.Or(unrenewed, o.checkAllSigned(found, names))
 	if left == nil && found.Enforced.IsZero() {
@@ -168,7 +174,7 @@ func explainRefusedKey(err error, k ca.EarlierKey) error {
 		"trust add, and run: sealmq trust allow-earlier %s %x", k.Name, k.Key)
 	switch {
 	case errors.Is(err, renewal.ErrKeyRevoked):
-		return fail.Exists(k.Name+": "+err.Error(), "a thief may have sent its messages")
+		return fail.Exists(k.Name+": "+err.Error(), "a thief may have sent its messages. If not, "+consent)
 	case errors.Is(err, renewal.ErrNameErased):
 		return fail.Exists(k.Name+": "+err.Error(), consent)
 	case errors.As(err, new(*admin.WithdrawnError)):

@@ -19,6 +19,9 @@ import (
 // covers it, unless the rekey is routine.
 func (o *Operator) SignName(ctx context.Context, found *ca.Organisation, name string, key [32]byte,
 	lifetime time.Duration, routine bool) (*org.Statement, error) {
+	if err := o.checkPresentKey(ctx, name, key); err != nil {
+		return nil, err
+	}
 	rekey := ca.Rekey{Name: name, Next: key, Routine: routine}
 	if former, _ := found.Name(name); former != nil && !routine && !o.Offline && !ca.HasAuthorities(o.Dir) {
 		rekey.Certified = o.fetchCertificateDates(ctx, name)
@@ -32,6 +35,23 @@ func (o *Operator) SignName(ctx context.Context, found *ca.Organisation, name st
 		return nil, err
 	}
 	return s, o.uploadSigned(ctx, found, s, plan.WithoutKept(o.Dir))
+}
+
+// checkPresentKey refuses a revoked key and an erased name, if the cluster can be asked.
+func (o *Operator) checkPresentKey(ctx context.Context, name string, key [32]byte) error {
+	if o.Offline {
+		return nil
+	}
+	err := o.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
+		return renewal.CheckPresentKey(ctx, c, name, key)
+	})
+	switch {
+	case errors.Is(err, renewal.ErrKeyRevoked):
+		return fail.Exists(name+": "+err.Error(), "get the newest key from the service's host: sealmq id show --key")
+	case errors.Is(err, renewal.ErrNameErased):
+		return fail.Exists(name+": "+err.Error(), "to give the name to a new service, first run: sealmq unblock "+name)
+	}
+	return nil // The upload reports any other failure.
 }
 
 // fetchCertificateDates returns when the certificates of a name were issued, as far as the cluster tells. A node gains

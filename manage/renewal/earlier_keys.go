@@ -15,7 +15,7 @@ import (
 	"github.com/sealmq/sealmq/manage/ca"
 )
 
-// These are the reasons for which [GiveEarlierKey] refuses a key.
+// These are the reasons for which [GiveEarlierKey] and [CheckPresentKey] refuse a key.
 var (
 	ErrNameErased = errors.New("the name was erased, and is never signed again")
 	ErrKeyRevoked = errors.New("the key was revoked, and is never signed again")
@@ -77,11 +77,7 @@ func GiveEarlierKey(ctx context.Context, c *client.Client, signer *ca.Organisati
 // message counts as erased.
 func checkEarlierKey(ctx context.Context, c *client.Client, k ca.EarlierKey) error {
 	held, err := admin.New(c).Metadata(ctx, admin.MetadataQuery{Principal: k.Name, Brief: true})
-	has := func(kind, detail string) bool {
-		return slices.ContainsFunc(held, func(m admin.Metadata) bool {
-			return m.Kind == kind && (detail == "" || strings.Contains(strings.Join(m.Details, "\n"), detail))
-		})
-	}
+	has := func(kind, detail string) bool { return hasMetadata(held, kind, detail) }
 	switch key := fmt.Sprintf("%x", k.Key); {
 	case err != nil:
 		return err
@@ -99,6 +95,30 @@ func checkEarlierKey(ctx context.Context, c *client.Client, k ca.EarlierKey) err
 		return ErrNameErased
 	}
 	return nil
+}
+
+// CheckPresentKey returns an error if the cluster knows a key as revoked, or its name as erased and still blocked. It
+// must pass before the key takes the place of another in the register. A cluster that does not say lets it pass.
+func CheckPresentKey(ctx context.Context, c *client.Client, name string, key [32]byte) error {
+	held, _ := admin.New(c).Metadata(ctx, admin.MetadataQuery{Principal: name, Brief: true})
+	if hasMetadata(held, metadata.RevokedKeys, fmt.Sprintf("%x", key)) {
+		return ErrKeyRevoked
+	}
+	if !hasMetadata(held, metadata.Block, "") || hasMetadata(held, metadata.Certificates, "") {
+		return nil
+	}
+	held, _ = admin.New(c).Metadata(ctx, admin.MetadataQuery{Principal: name})
+	if hasMetadata(held, metadata.AuditEvents, audit.MetadataErase+" "+name) {
+		return ErrNameErased
+	}
+	return nil
+}
+
+// hasMetadata reports whether there is metadata of a kind whose details contain a text, which may be empty.
+func hasMetadata(held []admin.Metadata, kind, text string) bool {
+	return slices.ContainsFunc(held, func(m admin.Metadata) bool {
+		return m.Kind == kind && strings.Contains(strings.Join(m.Details, "\n"), text)
+	})
 }
 
 // NoteBlocks brings the register up to date with the cluster's certificates and blocks, and renews nothing.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/hex"
+	"errors"
 	"path/filepath"
 	"slices"
 	"time"
@@ -149,6 +150,9 @@ func (o Operator) Add(ctx context.Context, spec Spec) (err error) {
 	keys, err := a.findKeys()
 	if err != nil {
 		return err
+	}
+	if a.Reissue && errors.Is(renewal.CheckPresentKey(ctx, a.Client, a.Name, keys.identity), renewal.ErrKeyRevoked) {
+		return fail.Exists("the identity key in this file was revoked", "use the newest credentials of "+a.Name)
 	}
 	certificate, err := a.findCertificate(ctx, keys)
 	if err != nil {

@@ -74,6 +74,9 @@ func (c *Change) addIfHistoryHasIt(s org.Statement) error {
 		}
 		if i := slices.IndexFunc(stored, func(old storedStatement) bool { return old.SaysSame(&s) }); i >= 0 {
 			s.Ended = stored[i].Ended
+			if !s.Since.Equal(stored[i].Since) && CheckNotRevoked(c.statements.control.Grants(), &s) != nil {
+				return nil // A revoked key was signed again by mistake, which must not fail every later upload.
+			}
 			return c.addStatement(&s)
 		}
 	}
