@@ -185,7 +185,8 @@ def test_a_restore_repeats_no_task_and_loses_none(project):
     project.environment["SEALMQ_CONTEXT"] = "shop.creds"
     project.run("umask 077; echo a passphrase for this test only >kit.pass")
     for arguments in ("key new ann.key", "key new bob.key", "init --to $PWD/backups --recipient ann.key.pub"):
-        operate("first", f"backup {arguments}" + (" --recipient bob.key.pub --every off" if "init" in arguments else ""))
+        further = " --recipient bob.key.pub --every off" if "init" in arguments else ""
+        operate("first", f"backup {arguments}{further}")
     with sealmq.connect(project.directory / "shop.creds") as mq:
         mq.ensure_mailbox(BOX)
         mq.ensure_mailbox("shop.mails")
