@@ -13,7 +13,7 @@ import (
 	"github.com/sealmq/sealmq/internal/schema"
 )
 
-// Predecessor is the signer of the cluster that a restored one has replaced for good.
+// Predecessor is the signer of the cluster that a restored one has permanently replaced.
 type Predecessor struct {
 	Signer    Signer
 	KeptUntil time.Time // from then on, a prune deletes its backups

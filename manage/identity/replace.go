@@ -40,7 +40,7 @@ func (c *Creation) confirmReplacement(ctx context.Context) error {
 	if err != nil {
 		c.Say("cannot see what is waiting and who is connected: %s", fail.Explain(err).Message)
 	}
-	const risk = "cannot open the stored messages of %s, and its present files are revoked for good"
+	const risk = "cannot open the stored messages of %s, and its present files are revoked permanently"
 	if c.Confirm == nil {
 		return fail.Usage("a new identity "+risk+": add --yes to confirm", c.Name)
 	}
@@ -108,7 +108,7 @@ func revokeLost(ctx context.Context, r *renewal.Renewal, name string, by pki.Rep
 		return fail.Unfinished(repeatReplacement+" where it reaches the cluster",
 			"the lost files of %s are not revoked, and still work: %s", name, fail.Explain(err).Message)
 	}
-	say("the lost files of %s are revoked for good", name)
+	say("the lost files of %s are revoked permanently", name)
 	return nil
 }
 

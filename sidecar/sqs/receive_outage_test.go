@@ -34,8 +34,13 @@ func TestLongPollKeepsItsWaitInAnOutage(t *testing.T) {
 				s.fails("ServiceUnavailable", "ReceiveMessage", request)
 			})
 		}
-		time.AfterFunc(time.Second, w.cluster.Revive)
+		revived := make(chan struct{})
+		time.AfterFunc(time.Second, func() {
+			defer close(revived)
+			w.cluster.Revive()
+		})
 		s.expect("waiting", url, "WaitTimeSeconds", 20)
+		<-revived // The message can arrive before Revive has seen the node ready.
 	})
 }
 

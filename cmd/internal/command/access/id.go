@@ -77,7 +77,7 @@ the identity's directory.
 
 If a service has lost its identity, create a new one with --replace. The command first says
 what the mailboxes of NAME store and who is connected, and needs a confirmation or --yes.
-It saves the new identity, revokes the keys of the lost one for good, and takes over the
+It saves the new identity, revokes the keys of the lost one permanently, and takes over the
 mailboxes. If it cannot finish, as without the cluster, it exits with 9: run it again. The
 stored messages open again only if the lost key is found: see "sealmq mailbox reclaim".`
 
