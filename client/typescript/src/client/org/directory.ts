@@ -429,8 +429,8 @@ function findExactTitle(titles: Statement[], { name, mailbox }: Lookup, now: num
 function untitled(owner: Named, q: Lookup, titles: Statement[], now: number): Unsigned | undefined {
   const until = titledUntil(titles)
   if (now < until) return undefined
-  const command = `sealmq org title NAME ${q.mailbox}`
-  const hint = `If NAME should own this mailbox, run this where the organisation's key is: ${command}`
+  const hint =
+    "If NAME should own this mailbox, run this where the organisation's key is: " + `sealmq org title NAME ${q.mailbox}`
   if (until) return new Lapsed(owner, `has a title for the mailbox that expired on ${dateOf(until)}`, hint)
   return new Unsigned(owner, 'has no signed title for the mailbox', explain(q.ofMailbox, hint))
 }
