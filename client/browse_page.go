@@ -190,6 +190,9 @@ func (p *browsePage) unseal(ctx context.Context, b *browsedMessage, it *wire.Bro
 		return no
 	}
 	m.Expires, b.Message = minTime(m.Expires, b.Expires), m
+	if hash, ok := item.Header.OrderingKey(); ok {
+		b.key = &orderKey{r.known.Ref.ID, hash}
+	}
 	return nil
 }
 

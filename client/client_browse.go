@@ -35,6 +35,13 @@ type StoredMessage struct {
 
 	DeadReason              string    // see [DeadMessage.Reason]; empty unless the message is a dead letter
 	FirstFailed, LastFailed time.Time // zero if the message has not failed
+
+	key *orderKey // nil unless the message was opened, and was sent with an ordering key
+}
+
+// HasOrderKey reports whether the message was sent with this [OrderKey]. It is false if Message is nil.
+func (m *StoredMessage) HasOrderKey(key string) bool {
+	return m != nil && m.Message != nil && m.key != nil && m.key.hash == wire.HashOrderKey(m.key.mailbox, key)
 }
 
 // PeekFilter selects the messages that [Client.Peek] reads.

@@ -84,6 +84,8 @@ func FuzzReceiptResolve(f *testing.F)       { fuzzMessage(f, TypeReceiptResolve)
 func FuzzAckReceipts(f *testing.F)          { fuzzMessage(f, TypeAckReceipts) }
 func FuzzMailboxProlong(f *testing.F)       { fuzzMessage(f, TypeMailboxProlong) }
 func FuzzMailboxProlongReply(f *testing.F)  { fuzzMessage(f, TypeMailboxProlongReply) }
+func FuzzMessageDelete(f *testing.F)        { fuzzMessage(f, TypeMessageDelete) }
+func FuzzMessageDeleteReply(f *testing.F)   { fuzzMessage(f, TypeMessageDeleteReply) }
 func FuzzMailboxRetry(f *testing.F)         { fuzzMessage(f, TypeMailboxRetry) }
 func FuzzMailboxRetryReply(f *testing.F)    { fuzzMessage(f, TypeMailboxRetryReply) }
 func FuzzMailboxPurge(f *testing.F)         { fuzzMessage(f, TypeMailboxPurge) }

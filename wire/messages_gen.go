@@ -56,6 +56,8 @@ const (
 	TypeMailboxProlongReply  Type = 231
 	TypeMailboxRetry         Type = 234
 	TypeMailboxRetryReply    Type = 235
+	TypeMessageDelete        Type = 236
+	TypeMessageDeleteReply   Type = 237
 	TypeMailboxExplain       Type = 152
 	TypeMailboxCondition     Type = 153
 	TypeMailboxSurvey        Type = 154
@@ -216,6 +218,8 @@ var types = [...]typeInfo{
 	TypeMailboxProlongReply:  message[MailboxProlongReply]("mailbox_prolong_reply", fromServer),
 	TypeMailboxRetry:         message[MailboxRetry]("mailbox_retry", fromClient),
 	TypeMailboxRetryReply:    message[MailboxRetryReply]("mailbox_retry_reply", fromServer),
+	TypeMessageDelete:        message[MessageDelete]("message_delete", fromClient),
+	TypeMessageDeleteReply:   message[MessageDeleteReply]("message_delete_reply", fromServer),
 	TypeMailboxExplain:       message[MailboxExplain]("mailbox_explain", fromClient),
 	TypeMailboxCondition:     message[MailboxCondition]("mailbox_condition", fromServer),
 	TypeMailboxSurvey:        message[MailboxSurvey]("mailbox_survey", fromClient),
@@ -1350,6 +1354,56 @@ func (m *MailboxRetryReply) Append(dst []byte) []byte {
 func (m *MailboxRetryReply) read(r *codec.Reader) {
 	m.Retried = r.Uvarint()
 	m.Next = r.Uvarint()
+	m.Options = readOptions(r, m.Options)
+}
+
+// Type returns [TypeMessageDelete].
+func (m *MessageDelete) Type() Type { return TypeMessageDelete }
+
+// Decode decodes a complete payload into m. See [Message].
+func (m *MessageDelete) Decode(payload []byte) error {
+	r := codec.NewReader(payload)
+	m.read(&r)
+	return finish(&r, TypeMessageDelete)
+}
+
+// Append appends the encoding of m to dst and returns the extended slice.
+func (m *MessageDelete) Append(dst []byte) []byte {
+	dst = appendMailbox(dst, &m.Mailbox)
+	dst = appendRanges(dst, m.Seqs)
+	dst = appendSwitch(dst, m.Leased)
+	dst = appendOptions(dst, m.Options)
+	return dst
+}
+
+func (m *MessageDelete) read(r *codec.Reader) {
+	m.Mailbox = readMailbox(r)
+	m.Seqs = readRanges(r, m.Seqs)
+	m.Leased = readSwitch(r)
+	m.Options = readOptions(r, m.Options)
+}
+
+// Type returns [TypeMessageDeleteReply].
+func (m *MessageDeleteReply) Type() Type { return TypeMessageDeleteReply }
+
+// Decode decodes a complete payload into m. See [Message].
+func (m *MessageDeleteReply) Decode(payload []byte) error {
+	r := codec.NewReader(payload)
+	m.read(&r)
+	return finish(&r, TypeMessageDeleteReply)
+}
+
+// Append appends the encoding of m to dst and returns the extended slice.
+func (m *MessageDeleteReply) Append(dst []byte) []byte {
+	dst = codec.AppendUvarint(dst, uint64(m.Deleted))
+	dst = appendRanges(dst, m.Leased)
+	dst = appendOptions(dst, m.Options)
+	return dst
+}
+
+func (m *MessageDeleteReply) read(r *codec.Reader) {
+	m.Deleted = uint32(readNumber(r, "deleted", 0, math.MaxUint32))
+	m.Leased = readSomeRanges(r, m.Leased)
 	m.Options = readOptions(r, m.Options)
 }
 

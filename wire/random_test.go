@@ -222,6 +222,10 @@ func (g random) fit(m Message) {
 		m.States = max(m.States, 1)
 	case *UploadDiscard:
 		m.Seqs = g.ranges()
+	case *MessageDelete:
+		m.Seqs = g.ranges()
+	case *MessageDeleteReply:
+		m.Leased = g.ranges()
 	case *MailboxRetry:
 		if m.Seqs = nil; g.IntN(2) == 0 {
 			m.Seqs = g.ranges()

@@ -56,6 +56,7 @@ var handlers = newTable(
 	unary(handleMailboxPurge, audits(audit.MailboxPurge)),
 	unary(handleMailboxProlong, audits(audit.MailboxProlong)),
 	unary(handleMailboxRetry, audits(audit.MailboxRetry)),
+	unary(handleMessageDelete, auditsService(audit.MessageDelete)),
 	unary(handleDeadList, readsOnly),
 	unary(handleDeadMove, audits(audit.DeadRequeue, audit.DeadDiscard)),
 	unary(handleScheduledList, readsOnly),

@@ -64,6 +64,12 @@ func TestOtherFeaturesEndWithOneReceipt(t *testing.T) {
 		sure(ann.PurgeMailbox(ctx, "box", client.PurgeOptions{})) // It also removes the retained message.
 		sam.isTold("removed")
 
+		sam.asks("deleted")
+		for m, err := range ann.Peek(ctx, client.PeekFilter{Mailbox: "box"}) {
+			sure(ann.DeleteMessages(ctx, "box", []uint64{sure(m, err).Seq}, client.DeleteOptions{}))
+		}
+		sam.isTold("removed")
+
 		large := strings.NewReader(strings.Repeat("x", wire.BodyBytes+1))
 		sure(sam.SendReader(ctx, "box", large, client.ReceiptTo("told"), client.TTL(time.Minute)))
 		sam.asks("first", client.OrderKey("k"), client.TTL(time.Minute))

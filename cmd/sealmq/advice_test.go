@@ -28,6 +28,7 @@ var dangers = map[string]string{
 	"recv": consumes, "receipt recv": consumes, "work": consumes, "ack": consumes,
 
 	"mailbox rm": deletes, "mailbox erase": deletes, "mailbox purge": deletes, "mailbox discard": deletes,
+	"delete":       deletes,
 	"dead discard": deletes, "upload discard": deletes, "scheduled cancel": deletes, "metadata erase": deletes,
 	"backup prune": deletes, "mailbox label --clear": deletes, "clock confirm": deletes,
 	"account rm": deletes, "account reset": deletes + "|" + replaces, "grant rm": deletes, "quota rm": deletes,

@@ -124,6 +124,10 @@ func sampleDocuments() []api.Document {
 		api.PurgedOf("m", client.Purged{
 			Counts: map[client.MessageState]uint64{client.StateReady: 2, client.StateDead: 1}, Total: 3, Before: 9,
 		}, true),
+		api.Deletion{
+			MessagesDeleted: api.MessagesDeletedOf("m", client.Deleted{Leased: []uint64{7}}), DryRun: true,
+			Selected: []api.SelectedMessage{{Seq: 7, State: client.StateLeased, StoredAt: at}}, Unopened: []api.Uint64{9},
+		},
 		api.UploadsDiscarded{Kind: "UploadsDiscarded", Mailbox: "m", Uploads: 1, Missing: 2},
 		api.Cancelled{Kind: "Cancelled", Mailbox: "m", Messages: 1, Missing: 2, ByID: true},
 		api.DeadMoved{Kind: "DeadMoved", Mailbox: "m", Messages: 1234, DryRun: true},

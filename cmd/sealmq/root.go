@@ -75,7 +75,8 @@ func newRoot(a *cli.App) *cobra.Command {
 		message.NewSendCommand(a), message.NewPublishCommand(a), message.NewWorkCommand(a), sidecar.NewCommand(a),
 		message.NewPeekCommand(a), mailbox.NewDeadCommand(a), cluster.NewStatusCommand(a), cluster.NewDoctorCommand(a))
 	addCommands(root, "use", message.NewRecvCommand(a), message.NewAckCommand(a), message.NewNackCommand(a),
-		message.NewExtendCommand(a), message.NewReplayCommand(a), outbox.NewCommand(a), mailbox.NewScheduledCommand(a),
+		message.NewExtendCommand(a), message.NewReplayCommand(a), message.NewDeleteCommand(a),
+		outbox.NewCommand(a), mailbox.NewScheduledCommand(a),
 		mailbox.NewUploadCommand(a), mailbox.NewExportCommand(a), mailbox.NewImportCommand(a),
 		mailbox.NewUnpackCommand(a), mailbox.NewErasureCommand(a), message.NewReceiptCommand(a))
 	addCommands(root, "run", dev.NewInitCommand(a), node.NewConfigCommand(a),

@@ -34,6 +34,7 @@ const (
 	MailboxProlong  = "mailbox_prolong"
 	MailboxRetry    = "mailbox_retry"
 	MailboxRekey    = "mailbox_rekey"
+	MessageDelete   = "message_delete"
 	DeadDiscard     = "dead_discard"
 	DeadRequeue     = "dead_requeue"
 	ScheduledCancel = "scheduled_cancel"
@@ -114,7 +115,7 @@ var Kinds = []string{
 	BackupDrill, Report, QuotaSet, QuotaRemove, MetadataErase, IssuerSet, AccountAdd, AccountSet, AccountReset,
 	AccountRemove, Enrol, SignIn, CredentialAdd, CredentialRemove, CredentialReplace, TitleWithdraw, DeadRequeue,
 	BackupCreate, StatementPut, ConnectionClose, BackupOmit, MailboxProlong, KeyRevoke, MailboxRetry,
-	MailboxCreate, BackupVerify, BackupDamage, BackupKit, BackupTask, BackupDrillFailed, SignInsClear,
+	MailboxCreate, BackupVerify, BackupDamage, BackupKit, BackupTask, BackupDrillFailed, SignInsClear, MessageDelete,
 }
 
 // With these limits, an act fits into the 1 KiB that one node may ask of another.

@@ -72,6 +72,7 @@ func TestAnswerTypes(t *testing.T) {
 		{retriedType, api.Retried{}, nil},
 		{cancelledType, api.Cancelled{}, nil},
 		{lastRestoreType, lastRestore{}, nil},
+		{messagesDeletedType, api.MessagesDeleted{}, nil},
 		{purgedType, api.Purged{}, nil},
 		{doneType, api.Done{}, nil},
 	} {

@@ -127,6 +127,13 @@ func (s *server) routes() []route.Route {
 		Summary: "Download the body of a message without receiving it",
 		InPath:  fields(mailboxName, seqParam), InQuery: fields(digestParam), Answers: bodyAnswer,
 	}, {
+		ID: "deleteMessages", Method: http.MethodPost, Path: "/v1/mailboxes/{name}/messages/delete",
+		Handle: s.deleteMessages, Summary: "Delete chosen messages",
+		Doc: "Only the owner of the mailbox may do this, and the messages can be in any state. To find their " +
+			"numbers, peek.",
+		InPath: fields(mailboxName), Body: deleteMessagesBody,
+		Answers: ok(messagesDeletedType, "The messages are deleted, except those in `leased`."),
+	}, {
 		ID: "replay", Method: http.MethodGet, Path: "/v1/mailboxes/{name}/replay", Handle: s.replay,
 		Summary: "Read a mailbox like a log",
 		Doc: "A replay leases and changes nothing. It has acknowledged messages only if the mailbox's setting keep " +

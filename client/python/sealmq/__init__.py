@@ -28,7 +28,7 @@ from ._errors import (
     UnavailableError,
 )
 from ._message import Message
-from ._models import Contents, Copy, Mailbox, Published, Requeued, Restore, Sent, StoredMessage
+from ._models import Contents, Copy, Deleted, Mailbox, Published, Requeued, Restore, Sent, StoredMessage
 from ._options import ConnectOptions, Duration, Handler, Outgoing, SendOptions, WorkOptions
 from ._settings import MailboxSettings
 from ._version import __version__
@@ -41,6 +41,7 @@ __all__ = [
     "ConnectOptions",
     "Contents",
     "Copy",
+    "Deleted",
     "Duration",
     "Handler",
     "InvalidRequestError",

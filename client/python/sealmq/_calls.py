@@ -13,7 +13,19 @@ from typing import Any, Generic, TypeVar
 from urllib.parse import quote, urlencode
 
 from ._errors import BatchError, ConflictError, PublishError, SealMQError, make_argument_error, parse_problem
-from ._models import Contents, Copy, Delivery, Document, Mailbox, Published, Requeued, Restore, Sent, StoredMessage
+from ._models import (
+    Contents,
+    Copy,
+    Deleted,
+    Delivery,
+    Document,
+    Mailbox,
+    Published,
+    Requeued,
+    Restore,
+    Sent,
+    StoredMessage,
+)
 from ._options import (
     Body,
     Duration,
@@ -383,6 +395,27 @@ def move_dead_letters(verb: str, mailbox: str, seqs: Iterable[int]) -> list[Call
         make_json_call("POST", path, {"seqs": part}, lambda d: Requeued(d["messages"], d.get("expired", 0)))
         for part in _split(_list_seqs(seqs))
     ]
+
+
+def delete_messages(mailbox: str, seqs: Iterable[int], leased: bool) -> list[Call[Deleted]]:
+    """Return the calls that delete messages.
+
+    The newest go first, because deleting the first message of an ordering key lets a receiver take the next one.
+    """
+    path = build_mailbox_path(mailbox, "/messages/delete")
+    newest_first = sorted(_list_seqs(seqs), key=lambda seq: (len(seq), seq), reverse=True)
+    return [
+        _repeat_safely(make_json_call("POST", path, {"seqs": part, "leased": leased}, _parse_deleted))
+        for part in _split(newest_first)
+    ]
+
+
+def _parse_deleted(d: Document) -> Deleted:
+    return Deleted(d["messages"], tuple(int(seq) for seq in d["leased"]))
+
+
+def add_up_deleted(parts: Sequence[Deleted]) -> Deleted:
+    return Deleted(sum(part.messages for part in parts), tuple(sorted({seq for part in parts for seq in part.leased})))
 
 
 def retry_now(mailbox: str, seqs: Iterable[int]) -> list[Call[int]]:

@@ -15,7 +15,7 @@ from ._endpoint import choose_endpoint
 from ._errors import SealMQError, make_closed_error
 from ._help import list_options
 from ._message import Message
-from ._models import Contents, Mailbox, Published, Requeued, Restore, Sent, StoredMessage
+from ._models import Contents, Deleted, Mailbox, Published, Requeued, Restore, Sent, StoredMessage
 from ._options import (
     Body,
     ConnectOptions,
@@ -301,6 +301,14 @@ class Client:
     def purge_mailbox(self, mailbox: str, *, states: Iterable[State] | None = None) -> int:
         """Delete the messages in some states, or all messages, and return their number."""
         return self._transport.perform(_calls.purge_mailbox(mailbox, states))
+
+    def delete_messages(self, mailbox: str, seqs: Iterable[int], *, leased: bool = False) -> Deleted:
+        """Delete messages by their numbers, in any state. Only the owner of the mailbox may do that.
+
+        Messages that are already gone are ignored. Those that a receiver holds stay, unless `leased` is true.
+        """
+        calls = _calls.delete_messages(mailbox, seqs, leased)
+        return _calls.add_up_deleted([self._transport.perform(call) for call in calls])
 
     def delete_mailbox(self, mailbox: str) -> None:
         """Delete a mailbox with all its messages."""

@@ -105,6 +105,15 @@ class Requeued:
 
 
 @dataclass(frozen=True)
+class Deleted:
+    """The result of `delete_messages`."""
+
+    messages: int
+    leased: tuple[int, ...]
+    """The numbers of the messages that stay, because a receiver held them."""
+
+
+@dataclass(frozen=True)
 class Restore:
     """A restore of the cluster from a backup. The nodes report it, and the client cannot verify it."""
 

@@ -85,6 +85,10 @@ class Driver:
     def purge(self, r):
         return {"removed": self.mq.purge_mailbox(r["mailbox"], states=r.get("states"))}
 
+    def delete_messages(self, r):
+        deleted = self.mq.delete_messages(r["mailbox"], [int(r["seq"])], leased=r.get("leased", False))
+        return {"messages": deleted.messages, "leased": [str(seq) for seq in deleted.leased]}
+
     def delete(self, r):
         self.mq.delete_mailbox(r["mailbox"])
 

@@ -101,6 +101,7 @@ const operations = {
     removed: Number((await client.purgeMailbox(mailbox, { states, ...patient })).removed),
   }),
   delete: ({ mailbox }) => client.deleteMailbox(mailbox, patient),
+  delete_messages: ({ mailbox, seq, leased }) => client.deleteMessages(mailbox, [seq], { leased, ...patient }),
   renew_keys: async ({ mailbox }) => (await client.renewKeys(mailbox, patient)).map((r) => r.error ?? r.mailbox),
 
   send: (r) =>

@@ -85,6 +85,7 @@ func rightsTable(name string, box wire.MailboxRef) []rightsRow {
 		{&wire.MailboxPurge{Mailbox: box, States: 1 << wire.StateDead, Before: 1}, onBox(manage)},
 		{&wire.UploadList{Name: name, Limit: 1}, onBox(stat)},
 		{&wire.UploadDiscard{Mailbox: box, Seqs: Ranges(1)}, onBox(manage)},
+		{&wire.MessageDelete{Mailbox: box, Seqs: Ranges(1)}, ownerOnly},
 		{&wire.RetainedDiscard{Mailbox: box}, ownerOnly},
 		{&wire.ScheduledList{Name: name, Limit: 1}, onBox(stat)},
 		{&wire.ScheduledCancel{Mailbox: box, Seqs: Ranges(1)}, onBox(manage)},

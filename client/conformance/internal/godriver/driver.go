@@ -47,7 +47,8 @@ func Serve(in io.Reader, out io.Writer) error {
 		"ack": d.settle, "nack": d.settle, "extend": d.settle, "reply": d.settle,
 		"peek": d.peek, "replay": d.replay, "dead": d.dead, "requeue": d.move,
 		"scheduled": d.scheduled, "cancel": d.move, "set": d.set, "resume": d.resume, "last_restore": d.lastRestore,
-		"disconnect": func(*request) (any, error) { return nil, d.c.Close() },
+		"delete_messages": d.deleteMessages,
+		"disconnect":      func(*request) (any, error) { return nil, d.c.Close() },
 	}
 	for name, op := range ops {
 		ops[name] = func(r *request) (any, error) {
@@ -179,6 +180,16 @@ func (d *driver) list(r *request) (any, error) {
 func (d *driver) purge(r *request) (any, error) {
 	p, err := d.c.PurgeMailbox(d.ctx, r.Mailbox, client.PurgeOptions{States: states(r)})
 	return object{"removed": p.Removed}, err
+}
+
+func (d *driver) deleteMessages(r *request) (any, error) {
+	seq, _ := strconv.ParseUint(r.Seq, 10, 64)
+	deleted, err := d.c.DeleteMessages(d.ctx, r.Mailbox, []uint64{seq}, client.DeleteOptions{Leased: r.Leased})
+	leased := []string{}
+	for _, seq := range deleted.Leased {
+		leased = append(leased, strconv.FormatUint(seq, 10))
+	}
+	return object{"messages": deleted.Messages, "leased": leased}, err
 }
 
 func states(r *request) (all []client.MessageState) {

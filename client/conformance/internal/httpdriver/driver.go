@@ -57,7 +57,8 @@ func Serve(program string, in io.Reader, out io.Writer) error {
 		"ack": d.settle, "nack": d.settle, "extend": d.settle, "peek": d.peek, "set": d.ensure,
 		"request": d.request, "disconnect": d.disconnect, "work": d.work, "replay": d.replay, "dead": d.listDead,
 		"requeue": d.requeue, "list": d.list, "purge": d.purge, "delete": d.delete,
-		"scheduled": d.listScheduled, "cancel": d.cancel, "last_restore": d.lastRestore,
+		"delete_messages": d.deleteMessages,
+		"scheduled":       d.listScheduled, "cancel": d.cancel, "last_restore": d.lastRestore,
 		// Any sidecar of the identity takes a handle as it is.
 		"resume": func(r *request) (any, error) { return object{"ref": r.Handle}, nil },
 	}
@@ -435,6 +436,12 @@ func (d *driver) requeue(r *request) (any, error) {
 	var moved object
 	_, err := d.doJSON(http.MethodPost, mailboxPath(r)+"/dead/requeue", object{"seqs": []string{r.Seq}}, &moved)
 	return moved, err
+}
+
+func (d *driver) deleteMessages(r *request) (any, error) {
+	body, deleted := object{"seqs": []string{r.Seq}, "leased": r.Leased}, object{}
+	_, err := d.doJSON(http.MethodPost, mailboxPath(r)+"/messages/delete", body, &deleted)
+	return deleted, err
 }
 
 func (d *driver) peek(r *request) (any, error) {

@@ -56,6 +56,7 @@ type Request struct {
 	Reason string   `json:"reason"`
 	States []string `json:"states"`
 	Seq    string   `json:"seq"`
+	Leased bool     `json:"leased"`
 	ID     string   `json:"id"`
 
 	TimeLimit int64 `json:"time_limit"`

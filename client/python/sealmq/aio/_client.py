@@ -14,7 +14,7 @@ from .._clock import read_clock
 from .._endpoint import choose_endpoint
 from .._errors import SealMQError, make_closed_error
 from .._help import describe_like, list_options
-from .._models import Contents, Mailbox, Published, Requeued, Restore, Sent, StoredMessage
+from .._models import Contents, Deleted, Mailbox, Published, Requeued, Restore, Sent, StoredMessage
 from .._options import (
     Body,
     ConnectOptions,
@@ -243,6 +243,10 @@ class Client:
 
     async def purge_mailbox(self, mailbox: str, *, states: Iterable[State] | None = None) -> int:
         return await self._transport.perform(_calls.purge_mailbox(mailbox, states))
+
+    async def delete_messages(self, mailbox: str, seqs: Iterable[int], *, leased: bool = False) -> Deleted:
+        calls = _calls.delete_messages(mailbox, seqs, leased)
+        return _calls.add_up_deleted([await self._transport.perform(call) for call in calls])
 
     async def delete_mailbox(self, mailbox: str) -> None:
         await self._transport.perform(_calls.delete_mailbox(mailbox))

@@ -468,6 +468,18 @@ export class Client extends EventEmitter<Events> {
     return purge(this.#ends(name).inbox.box, options)
   }
 
+  /**
+   * Permanently deletes messages by their numbers, in any state. Only the mailbox's owner may do that. Messages that
+   * are already gone are ignored, so the call can be repeated. `timeout` applies to each request.
+   */
+  async deleteMessages(
+    mailbox: string,
+    seqs: readonly Seq[],
+    options: parked.DeleteOptions = {},
+  ): Promise<parked.Deleted> {
+    return parked.deleteMessages(this.#ends(mailbox).inbox.box, seqs, options)
+  }
+
   /** Deletes a mailbox with all its messages. It requires ownership or `manage`. */
   async deleteMailbox(name: string, options: CallOptions = {}): Promise<void> {
     return deleteMailbox(this.#ends(name).inbox.keeper, options)

@@ -3,8 +3,8 @@ import { hex, Reader, unhex } from '../internal/bytes.js'
 import { MINUTE, SECOND } from '../internal/time.js'
 import { BATCH_MAX, type Fields, type MailboxRef, OPTION, option, rangesOf } from '../wire/index.js'
 import { call, checkSeq, locate, type Seq } from './call.js'
-import type { CallOptions } from './conn/retry.js'
-import { asError, usual, withOutcome } from './error.js'
+import { CALL_OPTIONS, type CallOptions } from './conn/retry.js'
+import { asError, only, usual, withOutcome } from './error.js'
 import { withJSON } from './json.js'
 import type { Mailbox } from './mailbox.js'
 
@@ -133,6 +133,33 @@ export async function moveDead(box: Mailbox, seqs: readonly Seq[], remove: boole
   const counts = replies.map((reply) => option(reply.options, OPTION.lease_reply.requeued))
   const expired = counts.reduce((n, bytes) => n + (bytes ? new Reader(bytes).count(BATCH_MAX) : 0), 0)
   return { messages: accepted(replies), expired }
+}
+
+export interface DeleteOptions extends CallOptions {
+  /** Also deletes the messages that a receiver holds. Their handlers are not stopped. */
+  leased?: boolean
+}
+
+export interface Deleted {
+  /** How many messages were deleted. It lacks those of a request whose reply was lost, as in a failover. */
+  messages: number
+  /** The numbers of the messages that stay, because a receiver held them. */
+  leased: bigint[]
+}
+
+/** Begins with the newest message, because deleting the first one of an ordering key lets a receiver take the next. */
+export async function deleteMessages(box: Mailbox, seqs: readonly Seq[], o: DeleteOptions): Promise<Deleted> {
+  only(o, ['leased', ...CALL_OPTIONS])
+  const { leased = false, ...options } = o
+  if (typeof leased !== 'boolean') throw usual('bad_request', 'leased must be true or false')
+  const replies = await inBatches(box, options, 'manage', sorted(seqs).reverse(), (mailbox, batch) =>
+    box.core.routes.ask(box, 'message_delete', { mailbox, seqs: rangesOf(batch.reverse()), leased }),
+  )
+  const ranges = replies.reverse().flatMap((reply) => reply.leased)
+  return withJSON({
+    messages: replies.reduce((n, reply) => n + reply.deleted, 0),
+    leased: ranges.flatMap(({ first, count }) => Array.from({ length: count }, (_, i) => first + BigInt(i))),
+  })
 }
 
 /** Ends the delays of those of the given messages that wait for a retry. */

@@ -697,6 +697,8 @@ export const MESSAGES = {
   browse_reply: [233, browseReply],
   mailbox_retry: [234, message({ mailbox, seqs: anySeqs, from: varint() })],
   mailbox_retry_reply: [235, message({ retried: varint(), next: varint() })],
+  message_delete: [236, message({ mailbox, seqs, leased: bool })],
+  message_delete_reply: [237, message({ deleted: varint32(), leased: anySeqs })],
   retained_discard: [238, message({ mailbox, epoch: u32(), after: varint() })],
   retained_discard_reply: [239, message({ removed: u32(), next: varint() })],
   receipt_resolve: [240, message({ mailbox, lease: fixed(8), seq: varint(1n) })],

@@ -72,12 +72,21 @@ func NewPeekCommand(a *cli.App) *cobra.Command {
 		case f.Changed("state") || f.Changed("after") || f.Changed("limit"):
 			return fail.Usage("--state, --after and --limit cannot be combined with a message NUMBER")
 		}
-		if p.seq, err = strconv.ParseUint(args[1], 10, 64); err != nil || p.seq == 0 {
-			return fail.Usage("%q is not a message number: sealmq peek %s lists the numbers", args[1], args[0])
+		if p.seq, err = parseNumber(args[0], args[1]); err != nil {
+			return err
 		}
 		return a.WithClient(cmd.Context(), p.show)
 	}
 	return c
+}
+
+// parseNumber reads the number of a message in a mailbox.
+func parseNumber(mailbox, text string) (uint64, error) {
+	seq, err := strconv.ParseUint(text, 10, 64)
+	if err != nil || seq == 0 {
+		return 0, fail.Usage("%q is not a message number: sealmq peek %s lists the numbers", text, mailbox)
+	}
+	return seq, nil
 }
 
 type peek struct {

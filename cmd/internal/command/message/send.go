@@ -158,8 +158,8 @@ func (s *send) checkFlags(cmd *cobra.Command) error {
 	if n := len(s.correlation); cmd.Flags().Changed("correlation") && (n == 0 || n > envelope.MaxCorrelationBytes) {
 		return fail.Usage("--correlation must have 1 to %d bytes", envelope.MaxCorrelationBytes)
 	}
-	if n := len(s.orderKey); cmd.Flags().Changed("order-key") && (n == 0 || n > wire.OrderKeyBytes) {
-		return fail.Usage("--order-key must have 1 to %d bytes", wire.OrderKeyBytes)
+	if err := checkOrderKey(cmd, s.orderKey); err != nil {
+		return err
 	}
 	if s.orderKey != "" && client.Priority(s.priority) != client.PriorityNormal {
 		return fail.Usage("--order-key and --priority cannot be combined: both decide the order of delivery")
@@ -181,6 +181,14 @@ func (s *send) checkFlags(cmd *cobra.Command) error {
 	}
 	if cmd.Flags().Changed("step") {
 		return s.prepareStep()
+	}
+	return nil
+}
+
+// checkOrderKey checks the value of --order-key, if the flag is given.
+func checkOrderKey(cmd *cobra.Command, key string) error {
+	if cmd.Flags().Changed("order-key") && (key == "" || len(key) > wire.OrderKeyBytes) {
+		return fail.Usage("--order-key must have 1 to %d bytes", wire.OrderKeyBytes)
 	}
 	return nil
 }

@@ -71,6 +71,7 @@ const REPLIES = {
   mailbox_prolong: 'mailbox_prolong_reply',
   mailbox_purge: 'mailbox_purge_reply',
   mailbox_retry: 'mailbox_retry_reply',
+  message_delete: 'message_delete_reply',
   key_record_publish: 'done',
   key_lookup: 'key_lookup_reply',
   labels_get: 'labels_reply',
