@@ -71,6 +71,10 @@ func TestNumbersAfterARestore(t *testing.T) {
 	delayed := answer[*wire.ScheduledListReply](c, &wire.ScheduledList{Name: "a.box", Limit: 1})
 	delayed = answer[*wire.ScheduledListReply](c, &wire.ScheduledList{Name: "a.box", Limit: 1, After: delayed.Next})
 	is("the second delayed message", delayed.Items[0].Place.Seq, 4)
+	deletion := &wire.MessageDelete{Mailbox: box, Seqs: []wire.SeqRange{{First: 3, Count: 1}}}
+	if f := answer[*wire.Failure](c, deletion); f.Code != wire.CodePreconditionFailed {
+		t.Errorf("deleting a number of before comes to %v", f.Code)
+	}
 	seqs = []wire.SeqRange{{First: 1, Count: 6}, {First: base + 3, Count: 2}}
 	settles(&wire.ScheduledCancel{Mailbox: box, Seqs: seqs}, wire.CodeNotFound)
 }
