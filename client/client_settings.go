@@ -118,9 +118,9 @@ func FirstBackOffSetting(d time.Duration) Setting { return millisSetting(wire.Se
 // MaxBackOffSetting sets the maximum delay after a failure (backoff-max); see [BackOffSetting].
 func MaxBackOffSetting(d time.Duration) Setting { return millisSetting(wire.SettingBackOffMost, d) }
 
-// RetryInTurnsSetting sets whether messages that keep coming back take turns with the others (retry-order=turns), or go
-// first because they are older (retry-order=oldest, the default). With turns, jobs that are postponed with [NotNow] or
-// keep failing cannot starve the jobs behind them.
+// RetryInTurnsSetting sets whether messages that keep coming back take turns with the others (retry-order=turns, the
+// default), or go first because they are older (retry-order=oldest). With oldest, jobs that are postponed with [NotNow]
+// or keep failing can starve the jobs behind them.
 func RetryInTurnsSetting(turns bool) Setting {
 	if turns {
 		return Setting{Setting: wire.SettingRetryOrder, Value: wire.RetryOrderTurns}

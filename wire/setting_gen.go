@@ -2,7 +2,7 @@
 
 package wire
 
-// The mailbox settings. A value of 0 selects the default. docs/reference/settings.md has the ranges and defaults.
+// The mailbox settings. docs/reference/settings.md has their ranges and defaults, and says what 0 stands for.
 const (
 	// SettingLife is the setting ttl, in milliseconds.
 	// How long a message is kept before it expires. Only the owner can set more than the default.

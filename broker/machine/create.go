@@ -200,7 +200,7 @@ func (m *Mail) createWithKeys(c *CreateWithKeys, o *Outcome) {
 		row.ReceiptConsent = bytes.Clone(item.ReceiptConsent)
 		row.Extension = bytes.Clone(item.Extension)
 		row.KeysUntil = m.expiryOf(item.Record)
-		row.Settings = changed(nil, item.Settings)
+		row.Settings = changed(nil, item.Settings, m.level)
 		if len(item.SignedTTL) > 0 {
 			row.SignedTTL = bytes.Clone(item.SignedTTL)
 		}

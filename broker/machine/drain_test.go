@@ -54,9 +54,9 @@ func (b *backlog) item(i int) SendItem {
 	return it
 }
 
-func (b *backlog) create() {
+func (b *backlog) create(level uint8) {
 	b.log.now = testNow
-	b.run(&Raise{Level})
+	b.run(&Raise{level})
 	b.run(&MailboxCreate{Principal: "owner", Items: []MailboxCreateItem{{"box", boxID(0)}}})
 	b.run(&SessionPut{Principal: "sender", Mailbox: boxID(0), Items: []SessionItem{
 		{sessionID(0), minutes(testNow) + 600, make([]byte, 1300)},
@@ -64,7 +64,7 @@ func (b *backlog) create() {
 }
 
 func (b *backlog) fill(t testing.TB) {
-	b.create()
+	b.create(Level)
 	for first := 0; first < b.size; first += backlogBatch {
 		c := &Send{Principal: "sender", Mailbox: boxID(0), Lowest: uint64(first), Sessions: [][16]byte{sessionID(0)}}
 		for i := range backlogBatch {

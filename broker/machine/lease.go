@@ -184,7 +184,7 @@ type leasing struct {
 func (mb *mailbox) leaseMessages(rows mailboxRows, o *Outcome, c *Lease, reserved []MessageKey, principal [16]byte) {
 	op := leasing{
 		picking: picking{mailbox: mb, rows: rows, keys: epochRange{c.EpochLow, c.EpochHigh}},
-		outcome: o, bytesLeft: c.MaxBytes, perKey: c.PerKey, lanes: mb.settings.takeTurns,
+		outcome: o, bytesLeft: c.MaxBytes, perKey: c.PerKey, lanes: mb.settings.takesTurns(rows.level),
 		lease: storage.PageLease{
 			ID: c.Lease, Principal: principal, Receiver: c.Receiver, Attempt: c.Attempt,
 			Workers: c.Workers, Blame: c.Blame,
@@ -296,7 +296,7 @@ func (op *leasing) pickMessages() {
 	mb := op.mailbox
 	if !op.pickNewest() {
 		op.picking = mb.startPicking(op.rows, op.keys)
-		if op.lanes || mb.hasPriorities() {
+		if op.lanes && mb.hasReadyAgain() || mb.hasPriorities() {
 			op.pickByPriority()
 		} else {
 			op.pickOldest()

@@ -42,7 +42,6 @@ func TestRetryLanesStarveNothing(t *testing.T) {
 			lease := b.leaseSQS
 			if native {
 				b.run(&Raise{Level})
-				b.setOne(SettingRetryOrder, RetryOrderTurns)
 				lease = b.lease
 			}
 			send := b.send(200, 1, 60)
@@ -67,11 +66,53 @@ func TestRetryLanesStarveNothing(t *testing.T) {
 	}
 }
 
+// A mailbox takes turns from levelRetryTurns on, unless oldest is chosen from then on.
+func TestRetryOrderAcrossTheRaise(t *testing.T) {
+	const oldest, turns = RetryOrderOldest, RetryOrderTurns
+	for name, c := range map[string]struct {
+		before, after         []uint64 // the values that are set
+		wantBefore, wantAfter uint64
+	}{
+		"nothing is set":    {nil, nil, oldest, turns},
+		"oldest before":     {[]uint64{turns, oldest}, nil, oldest, turns},
+		"turns before":      {[]uint64{turns}, nil, turns, turns},
+		"oldest after":      {[]uint64{turns}, []uint64{oldest}, turns, oldest},
+		"oldest, then back": {nil, []uint64{oldest, turns}, oldest, turns},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := newLimitBox(t)
+			check := func(level uint8, values []uint64, want uint64) {
+				t.Helper()
+				b.run(&Raise{level})
+				for _, value := range values {
+					b.setOne(SettingRetryOrder, value)
+				}
+				b.run(b.send(10, 1, 60))
+				var seqs []uint64
+				for range mainLaneAttempts + 1 {
+					lease := b.lease(1)
+					seqs = append(seqs, b.run(lease)[0].Deliveries[0].Seq)
+					b.retry(lease, seqs[len(seqs)-1])
+				}
+				mustEqual(t, "another message has passed", len(slices.Compact(seqs)) > 1, want == turns)
+				row := b.m.mailboxByID(boxID(1)).row
+				for value := range uint64(2) {
+					setting := storage.Setting{Number: SettingRetryOrder, Value: value}
+					mustEqual(t, "the mailbox has it", HasSettings(row, []storage.Setting{setting}, level), value == want)
+					listed := value == want && (want == turns || level >= levelRetryTurns)
+					mustEqual(t, "it is listed", slices.Contains(ReportedSettings(row, level), setting), listed)
+				}
+			}
+			check(levelRetryTurns-1, c.before, c.wantBefore)
+			check(levelRetryTurns, c.after, c.wantAfter)
+		})
+	}
+}
+
 // The worker has begun the new message and not the older one from the retry lane, so age cannot say which has crashed.
 func TestCrashBesideARetryLaneSparesNoMessage(t *testing.T) {
 	b := newLimitBox(t)
 	b.run(&Raise{Level})
-	b.setOne(SettingRetryOrder, RetryOrderTurns)
 	b.setOne(SettingLeaseExpiry, LeaseExpiryFailure)
 	first := b.lease(1)
 	b.run(b.send(2, 1, 60), first, &Nack{"ada", boxID(1), first.Lease, NackRetry, 1, everyMessage})

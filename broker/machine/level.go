@@ -10,13 +10,13 @@ import (
 // Level is the highest feature level that this build supports. Any command, row or effect that an earlier release does
 // not support belongs to a higher level than that release's. Until the group is raised to that level, every replica
 // rejects the new command and keeps the old behaviour, even if it supports the new one.
-const Level = 7
+const Level = 8
 
 // The feature level that introduces each feature. Features that are not listed belong to level 1.
 //
 // Levels 2 to 7 are released and frozen, so the behaviour of their commands never changes. Nodes propose nothing at the
 // levels below 7, but their journals may still have entries from then, which every replica must apply as the release
-// did. Only a feature that nodes ask about is exported. The first change that needs another level raises [Level].
+// did. Only a feature that nodes ask about is exported. Level 8 is open, and takes all changes until it is released.
 const (
 	levelChecksums = 2 // replicas compare their rows
 
@@ -93,6 +93,9 @@ const (
 	LevelBackupFindings = 7 // the backups row has the newest drill, newer backups and the origin of a restore
 	levelRetryNow       = 7 // the delay of a retry can be ended
 	levelSkipAttempted  = 7 // after a gap, a key also skips the expired dead letters that have had an attempt
+
+	levelRetryTurns = 8 // retries take turns unless the mailbox's row has chosenOldest
+	levelFirstPage  = 8 // the deletion of a mailbox whose first page is just full deletes that page's row
 )
 
 // ErrLevel means that the group was raised to a feature level that this build does not support. The node would reject

@@ -234,9 +234,11 @@ func (mb *mailbox) writeRows(rows mailboxRows) {
 // deleteRows deletes the rows of the mailbox, except its sessions and remembered ids: these are deleted when their time
 // is over.
 func (mb *mailbox) deleteRows(rows mailboxRows) {
-	if mb.queue.next == storage.PageSeqs {
-		// The deletion then spares the first page's row, which another replica may have written already. Released nodes
-		// keep that row too, so only a new level could delete it. It says no more than that the messages are done.
+	switch {
+	case mb.queue.next != storage.PageSeqs: // Otherwise the deletion below spares the row of the first page.
+	case rows.level >= levelFirstPage:
+		rows.deletePage(0)
+	default: // Another replica may have written that row already, so all of them keep it.
 		mb.writePages(rows)
 	}
 	mb.parked.writeRows(rows) // the store may still have messages that are not counted any more

@@ -2,9 +2,9 @@ package machine
 
 import "github.com/sealmq/sealmq/storage"
 
-// Under the SQS rules and with RetryOrderTurns, messages that keep coming back do not stay ahead of the others. A lease
-// command that finds such a message first in the main lane moves it to a retry lane, so it does not matter how or when
-// the message came back.
+// Under the SQS rules and in a mailbox that takes turns, messages that keep coming back do not stay ahead of the
+// others. A lease command that finds such a message first in the main lane moves it to a retry lane, so it does not
+// matter how or when the message came back.
 //
 // Nothing starves. The retry lanes get one turn after retryEvery messages of the main lane, and every turn while that
 // is empty. One of them is emptied while the other fills, so their messages take turns too. Each priority has its own
@@ -24,6 +24,9 @@ func keepsComingBack(p *page, span storage.Span) bool {
 	m := p.parked
 	return span.Attempts >= mainLaneAttempts || m != nil && (m.wait.HandedBack || m.rules.Ordered && span.Attempts > 0)
 }
+
+// hasReadyAgain reports whether a ready message has returned or is parked. Without one, the lanes affect no lease.
+func (mb *mailbox) hasReadyAgain() bool { return mb.counts.returned+mb.counts.parked.Ready > 0 }
 
 // retryLanes returns the retry lane of a priority that is being emptied, and the one that is filling.
 func (mb *mailbox) retryLanes(priority storage.Priority) (emptying, filling storage.Lane) {

@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"testing"
@@ -177,36 +178,116 @@ func (m *twinMessage) rank() int {
 // inLeaseOrder yields the ready messages that a lease command can get. The caller leases each, lets it expire, or
 // stops.
 func (b *twinBox) inLeaseOrder(c *Lease) func(func(*twinMessage) bool) {
-	var queues [4][]*twinMessage
+	var queues [4]twinQueue
 	for _, m := range b.messages {
 		if m.state == twinReady && c.EpochLow <= m.Epoch && m.Epoch <= c.EpochHigh {
-			queues[m.rank()] = append(queues[m.rank()], m)
+			queues[m.rank()][m.lane] = append(queues[m.rank()][m.lane], m)
 		}
 	}
 	return func(yield func(*twinMessage) bool) {
 		for {
+			var next [4]*twinMessage
 			turn := -1
-			for rank, q := range queues {
-				if len(q) > 0 && (turn < 0 || b.passed[rank] == 15) {
+			for rank := range queues {
+				next[rank] = b.nextByLanes(&queues[rank], rank)
+				if next[rank] != nil && (turn < 0 || b.passed[rank] == 15) {
 					turn = rank
 				}
 			}
-			if turn < 0 || !yield(queues[turn][0]) {
+			if turn < 0 {
 				return
 			}
-			if queues[turn][0].state == twinLeased {
+			m, q := next[turn], &queues[turn]
+			lane, more := m.lane, yield(m)
+			if m.state == twinLeased {
 				b.passed[turn] = 0
 				for rank := turn + 1; rank < len(queues); rank++ {
-					b.passed[rank] += min(len(queues[rank]), 1)
+					if next[rank] != nil {
+						b.passed[rank]++
+					}
 				}
+				b.countLaneTurn(q, turn, lane)
 			}
-			queues[turn] = queues[turn][1:]
+			if lane != 0 {
+				b.forgetLanes()
+			}
+			if !more {
+				return
+			}
+			q[lane] = q[lane][1:]
 		}
 	}
 }
 
-// forgetPassed resets the count of each priority that has no ready message.
+// twinQueue has the ready messages of one priority in the main lane and in the two retry lanes, oldest first.
+type twinQueue [3][]*twinMessage
+
+// twinLanes is the state of the retry lanes of one priority.
+type twinLanes struct {
+	swapped bool // lane 2 is being emptied, and lane 1 fills
+	passed  int  // messages of the main lane since the last retry
+}
+
+func (l twinLanes) roles() (emptying, filling int) {
+	if l.swapped {
+		return 2, 1
+	}
+	return 1, 2
+}
+
+// keepsComingBack reports whether a message that has had so many attempts loses its place.
+func (b *twinBox) keepsComingBack(m *twinMessage, attempts uint32) bool {
+	return b.level >= 8 && (attempts >= 3 || m.handedBack)
+}
+
+// nextByLanes moves the first messages of the main lane to a retry lane if they keep coming back, and returns the
+// message whose turn it is, or nil.
+func (b *twinBox) nextByLanes(q *twinQueue, rank int) *twinMessage {
+	emptying, filling := b.lanes[rank].roles()
+	for ; len(q[0]) > 0 && b.keepsComingBack(q[0][0], q[0][0].Attempts); q[0] = q[0][1:] {
+		q[0][0].lane, q[0][0].parked = filling, true
+		q[filling] = append(q[filling], q[0][0])
+		slices.SortFunc(q[filling], func(x, y *twinMessage) int { return cmp.Compare(x.Seq, y.Seq) })
+	}
+	order := []int{0, emptying, filling}
+	if b.lanes[rank].passed >= 10 {
+		order = []int{emptying, filling, 0}
+	}
+	for _, lane := range order {
+		if len(q[lane]) > 0 {
+			return q[lane][0]
+		}
+	}
+	return nil
+}
+
+// countLaneTurn records that a message of a lane was leased.
+func (b *twinBox) countLaneTurn(q *twinQueue, rank, lane int) {
+	l := &b.lanes[rank]
+	if _, filling := l.roles(); lane != 0 {
+		l.passed, l.swapped = 0, l.swapped != (lane == filling)
+	} else if len(q[1])+len(q[2]) > 0 {
+		l.passed++
+	}
+}
+
+// forgetLanes takes the messages that are not ready out of the retry lanes, and resets the lanes if all are empty.
+func (b *twinBox) forgetLanes() {
+	used := false
+	for _, m := range b.messages {
+		if m.state != twinReady {
+			m.lane = 0
+		}
+		used = used || m.lane != 0
+	}
+	if !used {
+		b.lanes = [4]twinLanes{}
+	}
+}
+
+// forgetPassed resets the count of each priority that has no ready message, and the empty retry lanes.
 func (b *twinBox) forgetPassed() {
+	b.forgetLanes()
 	for rank, n := range b.passed {
 		ready := func(m *twinMessage) bool { return m.state == twinReady && m.rank() == rank }
 		if n > 0 && !slices.ContainsFunc(b.messages, ready) {
@@ -215,12 +296,15 @@ func (b *twinBox) forgetPassed() {
 	}
 }
 
-// forgetWorkOrder treats all messages of a receiver as being handled if their priorities differ.
+// forgetWorkOrder treats all messages of a receiver as being handled if their priorities differ, or if one may
+// have come from a retry lane.
 func (b *twinBox) forgetWorkOrder(of *twinMessage) {
 	held := func(m *twinMessage) bool {
 		return m.state == twinLeased && m.principal == of.principal && m.receiver == of.receiver
 	}
-	other := func(m *twinMessage) bool { return held(m) && m.rules.Priority != of.rules.Priority }
+	other := func(m *twinMessage) bool {
+		return held(m) && (m.rules.Priority != of.rules.Priority || m.parked && b.keepsComingBack(m, m.Attempts-1))
+	}
 	if of.workers > 0 && slices.ContainsFunc(b.messages, other) {
 		for _, m := range b.messages {
 			if held(m) {

@@ -349,7 +349,7 @@ func (l *lostReceivers) forgetWorkOrder(mb *mailbox, rows mailboxRows, lease sto
 		if p.parked != nil {
 			priority = p.parked.rules.Priority
 			s.Attempts-- // This is the count that the lease has found.
-			fromLane = fromLane || mb.settings.takeTurns && keepsComingBack(p, s)
+			fromLane = fromLane || mb.settings.takesTurns(rows.level) && keepsComingBack(p, s)
 		}
 		held |= 1 << priority
 	})

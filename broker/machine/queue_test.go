@@ -84,25 +84,32 @@ func TestOnlyTheLastPageHasRoom(t *testing.T) {
 
 // Replicas write at different times, so one may have stored a page that another still has in memory.
 func TestDeletionDoesNotDependOnEarlierWrites(t *testing.T) {
-	for _, messages := range []int{254, 255, 256, 511, 512} {
-		eager, lazy := newMail(t), newMail(t)
-		load := backlog{kind: "plain", size: messages}
-		load.apply = func(e Entry) Outcome {
-			apply(t, eager, e)
-			written(t, eager)
-			return apply(t, lazy, e)[0][0]
-		}
-		load.create()
-		for i := range messages {
-			load.run(&Send{
-				Principal: "sender", Mailbox: boxID(0), Lowest: uint64(i), Sessions: [][16]byte{sessionID(0)},
-				Items: []SendItem{load.item(i)},
-			})
-		}
-		load.drain(t)
-		load.run(&MailboxDelete{Principal: "owner", Mailbox: boxID(0)})
-		if digest(t, eager) != digest(t, lazy) {
-			t.Errorf("after %d messages, the rows differ", messages)
+	for _, level := range []uint8{levelFirstPage - 1, levelFirstPage} {
+		for _, messages := range []int{254, 255, 256, 511, 512} {
+			eager, lazy := newMail(t), newMail(t)
+			load := backlog{kind: "plain", size: messages}
+			load.apply = func(e Entry) Outcome {
+				apply(t, eager, e)
+				written(t, eager)
+				return apply(t, lazy, e)[0][0]
+			}
+			load.create(level)
+			number := eager.mailboxByID(boxID(0)).number
+			for i := range messages {
+				load.run(&Send{
+					Principal: "sender", Mailbox: boxID(0), Lowest: uint64(i), Sessions: [][16]byte{sessionID(0)},
+					Items: []SendItem{load.item(i)},
+				})
+			}
+			load.drain(t)
+			load.run(&MailboxDelete{Principal: "owner", Mailbox: boxID(0)})
+			if digest(t, eager) != digest(t, lazy) {
+				t.Errorf("after %d messages at level %d, the rows differ", messages, level)
+			}
+			err := eager.reader.Page(number, 0, &storage.Page{})
+			if stays := err == nil; stays != (messages == 255 && level < levelFirstPage) {
+				t.Errorf("after %d messages at level %d, the first page's row stays: %t", messages, level, stays)
+			}
 		}
 	}
 }

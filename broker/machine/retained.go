@@ -27,7 +27,7 @@ func (s *settings) retention(nowMillis int64) storage.Retention {
 // owner may do that, because retention delays the destruction of the owner's keys.
 func RetainsMore(row *storage.Mailbox, changes []storage.Setting) bool {
 	from := settingsOf(row)
-	to := newSettings(&storage.Mailbox{Settings: changed(row.Settings, changes)})
+	to := newSettings(&storage.Mailbox{Settings: changed(row.Settings, changes, Level)}) // No level affects retention.
 	return to.keepMinutes > from.keepMinutes || to.keepMessages > from.keepMessages || to.keepBytes > from.keepBytes
 }
 

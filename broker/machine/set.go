@@ -102,9 +102,11 @@ func readSigned(r *codec.Reader, settings []storage.Setting) (consent, extension
 	return read(SettingReceipts), read(SettingKeysLast)
 }
 
-// HasSettings reports whether the mailbox already has the given settings, which must be valid.
-func HasSettings(row *storage.Mailbox, settings []storage.Setting) bool {
-	return slices.Equal(changed(row.Settings, settings), row.Settings)
+// HasSettings reports whether the mailbox already has the given settings at a feature level. They must be valid.
+func HasSettings(row *storage.Mailbox, settings []storage.Setting, level uint8) bool {
+	wanted := storage.Mailbox{Settings: changed(row.Settings, settings, level)}
+	return slices.Equal(wanted.Settings, row.Settings) ||
+		slices.Equal(ReportedSettings(&wanted, level), ReportedSettings(row, level))
 }
 
 // changeSettings changes a mailbox's settings, and applies them to its retained and ordered messages. It refuses
@@ -126,7 +128,7 @@ func (m *Mail) changeSettings(c *MailboxSet, o *Outcome) {
 	before := mb.countReady()
 	old := mb.settings
 	row := *mb.row
-	row.Settings = changed(row.Settings, c.Settings)
+	row.Settings = changed(row.Settings, c.Settings, m.level)
 	if old.audited && !Audited(&row) && IsService(c.Principal) {
 		o.Code = CodePrecondition
 		return

@@ -31,7 +31,37 @@ func SettingsLevel(settings []storage.Setting) uint8 {
 	return level
 }
 
-// SettingsOf returns the value of each setting of a mailbox, by the setting's number. Index 0 is not used.
+// chosenOldest stands for RetryOrderOldest in a row from levelRetryTurns on. A row cannot store 0, and one without
+// SettingRetryOrder takes turns from that level on. Commands and clients never have this value.
+const chosenOldest = 2
+
+// takesTurns reports whether native leases use the retry lanes, given the row's value of SettingRetryOrder.
+func takesTurns(stored uint64, level uint8) bool {
+	return stored == RetryOrderTurns || stored != chosenOldest && level >= levelRetryTurns
+}
+
+// ReportedSettings returns the settings that a node lists for a mailbox whose group has the given level.
+func ReportedSettings(row *storage.Mailbox, level uint8) []storage.Setting {
+	values := SettingsOf(row)
+	all := make([]storage.Setting, 0, len(schema.Settings))
+	for i := range schema.Settings {
+		s := &schema.Settings[i]
+		switch value := values[s.Number]; {
+		case s.Number != SettingRetryOrder:
+			if s.IsReported(value) {
+				all = append(all, storage.Setting{Number: s.Number, Value: value})
+			}
+		case takesTurns(value, level):
+			all = append(all, storage.Setting{Number: s.Number, Value: RetryOrderTurns})
+		case value == chosenOldest: // An export has only the listed settings, and an import must repeat this choice.
+			all = append(all, storage.Setting{Number: s.Number, Value: RetryOrderOldest})
+		}
+	}
+	return all
+}
+
+// SettingsOf returns the value of each setting of a mailbox, by the setting's number. Index 0 is not used. The value of
+// SettingRetryOrder is the stored one, whose meaning depends on the level: see [ReportedSettings].
 func SettingsOf(row *storage.Mailbox) (values [len(settingBounds)]uint64) {
 	for n := range settingBounds {
 		values[n] = settingBounds[n].byDefault
@@ -55,11 +85,11 @@ type settings struct {
 	messages     uint64 // how many messages may be live; math.MaxUint64 if there is no limit
 	bytes        uint64 // how many bytes their body records may have; likewise
 	dropOldest   bool
-	strict       bool // all messages are delivered in order
-	passDead     bool // a dead letter does not hold the messages behind it
-	audited      bool // sends and reads get access records
-	expiryFails  bool // an expired lease is a failure, and no crash
-	takeTurns    bool // native leases use the retry lanes
+	strict       bool  // all messages are delivered in order
+	passDead     bool  // a dead letter does not hold the messages behind it
+	audited      bool  // sends and reads get access records
+	expiryFails  bool  // an expired lease is a failure, and no crash
+	retryOrder   uint8 // as the row has it, because these settings outlast a raise of the level
 	paused       uint64
 
 	maxLeased     uint64 // 0 if the mailbox has no limit of its own
@@ -71,6 +101,9 @@ type settings struct {
 
 // limited reports whether there is a limit that a new message could exceed.
 func (s *settings) limited() bool { return s.messages != math.MaxUint64 || s.bytes != math.MaxUint64 }
+
+// takesTurns reports whether native leases use the retry lanes at a feature level.
+func (s *settings) takesTurns(level uint8) bool { return takesTurns(uint64(s.retryOrder), level) }
 
 // epochs returns how many different key epochs the live messages may have.
 func (s *settings) epochs() int {
@@ -103,7 +136,7 @@ func newSettings(row *storage.Mailbox) *settings {
 		dropOldest: v[SettingOverflow] == OverflowDropOldest, paused: v[SettingPause],
 		strict: v[SettingOrder] == OrderStrict, passDead: v[SettingOnDead] == OnDeadContinue,
 		audited: v[SettingAudit] == AuditAccess, expiryFails: v[SettingLeaseExpiry] == LeaseExpiryFailure,
-		takeTurns: v[SettingRetryOrder] == RetryOrderTurns, maxLeased: v[SettingMaxLeased],
+		retryOrder: uint8(v[SettingRetryOrder]), maxLeased: v[SettingMaxLeased],
 		deliveryNanos: deliveryNanos(v[SettingDeliveryRate]),
 	}
 	s.keepMinutes = minutesUp(int64(v[SettingKeep]))
@@ -119,10 +152,14 @@ func newSettings(row *storage.Mailbox) *settings {
 	return s
 }
 
-// changed returns the old settings with some changes made, and leaves out those that have their default value.
-func changed(old []storage.Setting, changes []storage.Setting) []storage.Setting {
+// changed returns the old settings with some changes made at a feature level, and leaves out those that have their
+// default value.
+func changed(old []storage.Setting, changes []storage.Setting, level uint8) []storage.Setting {
 	all := slices.Clone(old)
 	for _, c := range changes {
+		if c.Number == SettingRetryOrder && c.Value == RetryOrderOldest && level >= levelRetryTurns {
+			c.Value = chosenOldest
+		}
 		i, found := slices.BinarySearchFunc(all, c.Number, func(s storage.Setting, number uint8) int {
 			return cmp.Compare(s.Number, number)
 		})

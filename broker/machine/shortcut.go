@@ -31,7 +31,7 @@ func (mb *mailbox) shortcutPage(rows mailboxRows, from uint64) *page {
 // before. It changes nothing and returns false if that is not so, or if one of them has expired or is too large.
 func (op *leasing) pickNewest() bool {
 	mb := op.mailbox
-	if len(mb.epochs.list) == 0 || mb.counts.returned+mb.counts.parked.Ready > 0 || mb.passed != (passedOver{}) {
+	if len(mb.epochs.list) == 0 || mb.hasReadyAgain() || mb.passed != (passedOver{}) {
 		return false
 	}
 	e := &mb.epochs.list[0]

@@ -46,6 +46,7 @@ type twinBox struct {
 	level       int            // at the command
 	full        bool           // a message of the command was refused for lack of room
 	passed      [4]int         // by rank
+	lanes       [4]twinLanes   // likewise
 }
 
 // end ends a message that nobody has acknowledged.
@@ -151,8 +152,11 @@ type twinMessage struct {
 	rules      storage.Rules
 	senderTTL  bool
 	justFailed bool
-	parked     bool // it has left the queue
-	spilled    bool // its last lease was
+	parked     bool     // it has left the queue
+	spilled    bool     // its last lease was
+	atLease    Delivery // as its last lease delivered it
+	handedBack bool     // a receiver has postponed it, and it has neither failed nor crashed since
+	lane       int      // 1 or 2 in a retry lane
 	first      int64
 	last       int64 // when it failed, unix seconds
 	session    [16]byte
@@ -462,7 +466,7 @@ func (t *twin) onBox(b *twinBox, c command, e *Entry, at []twinRecord, o *Outcom
 			if m.state != twinDead {
 				return CodeNotFound
 			}
-			m.Failures, m.first, m.last = 0, 0, 0
+			m.Failures, m.first, m.last, m.handedBack = 0, 0, 0, false
 			if c.To == MoveReady && t.past(m.NotAfterMinutes) {
 				b.end(m, &b.ended.Expired)
 				return CodeNotFound
@@ -487,7 +491,7 @@ func (t *twin) onBox(b *twinBox, c command, e *Entry, at []twinRecord, o *Outcom
 			if m.parked {
 				m.NotAfterMinutes = max(m.NotAfterMinutes, sealed)
 			}
-			m.state, m.Failures, m.first, m.last = twinReady, 0, 0, 0
+			m.state, m.Failures, m.first, m.last, m.handedBack = twinReady, 0, 0, 0, false
 			return CodeOK
 		})
 		wake()
@@ -643,6 +647,10 @@ func (t *twin) failed(b *twinBox, m *twinMessage) {
 func (t *twin) back(b *twinBox, m *twinMessage, to twinState, until int64) {
 	failed := m.justFailed && uint64(m.Failures) >= b.setting(SettingFailures, 20)
 	m.justFailed = false
+	if m.state == twinLeased && b.level >= 4 {
+		blameless := m.Failures == m.atLease.Failures && m.Crashes <= m.atLease.Crashes
+		m.handedBack = blameless && (to == twinDelayed || m.handedBack)
+	}
 	switch {
 	case t.past(m.NotAfterMinutes):
 		t.expire(b, m)
@@ -1036,12 +1044,12 @@ func (t *twin) lease(b *twinBox, c *Lease, o *Outcome) {
 	}
 	room := MaxResident - int(b.count(twinLeased))
 	left := min(int(c.MaxMessages), room)
+	if left == 0 {
+		return
+	}
 	bytesLeft := c.MaxBytes
 	highest := uint64(0)
 	for m := range b.inLeaseOrder(c) {
-		if left == 0 {
-			break
-		}
 		if c.Blame == storage.BlameShared && b.mustWait(m) || b.isolatesElsewhere(c, m) {
 			most := uint64(min(b.leaseMillis(0), 10_000)) + 2*b.count(twinDelayed)
 			o.More = true
@@ -1066,7 +1074,11 @@ func (t *twin) lease(b *twinBox, c *Lease, o *Outcome) {
 		o.Deadline = m.until
 		o.Deliveries = append(o.Deliveries, b.delivered(m))
 		if m.rules.Priority == storage.PriorityNormal {
-			highest = m.Seq
+			highest = max(highest, m.Seq)
+		}
+		m.atLease = m.Delivery
+		if left == 0 {
+			break
 		}
 	}
 	if b.level >= 3 {

@@ -36,13 +36,14 @@ type amendment struct {
 	err   error
 }
 
-// beginAmendment starts to change a restored group in a new term. It raises the group to the floor, and adds
-// the command that marks the group as restored.
+// beginAmendment starts to change a restored group in a new term. It raises the group to the floor, or to the
+// backup's level, which a group that the backup omits would lack. It then adds the command that marks the group as
+// restored.
 func (r *restorer) beginAmendment(group uint16, rules applier) *amendment {
 	a := &amendment{group: group, rules: rules, rows: r.stores.Reader(group)}
 	a.at, _, a.err = a.rows.Applied()
 	a.at.Term++
-	a.addCommand((&machine.Raise{Level: release.FloorLevel}).Append)
+	a.addCommand((&machine.Raise{Level: max(release.FloorLevel, r.Backup.Summary.Level)}).Append)
 	a.applyEntry()
 	a.addCommand((&machine.Restored{}).Append)
 	return a

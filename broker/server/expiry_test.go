@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"testing"
@@ -96,6 +97,7 @@ func (r *expiryRig) handBack(n uint32, nack wire.Nack) {
 		r.Fatalf("%d messages were delivered, not %d", len(d.Items), n)
 	}
 	nack.Mailbox, nack.Lease = r.box, d.Lease
+	slices.SortFunc(d.Items, func(a, b wire.DeliverItem) int { return cmp.Compare(a.Seq, b.Seq) })
 	for _, it := range d.Items {
 		nack.Seqs = wire.AddSeq(nack.Seqs, it.Seq)
 	}

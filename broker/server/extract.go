@@ -21,7 +21,7 @@ func extractNumbering(x *restore.Extract) numbering {
 
 // ExtractInfo returns the reply to a [wire.MailboxShow] for a mailbox in a backup.
 func ExtractInfo(x *restore.Extract) (wire.MailboxInfo, error) {
-	return mailboxInfo(x.Rows, &x.Mailbox, x.Secret.Group, extractNumbering(x))
+	return mailboxInfo(x.Rows, &x.Mailbox, x.Secret.Group, x.Backup.Summary.Level, extractNumbering(x))
 }
 
 // ExtractPages calls fn with [wire.Peek] replies that together contain all messages of a mailbox in a backup. It

@@ -328,7 +328,7 @@ func (e *ensureJob) checkItem(item *wire.MailboxWanted, find finder) (result wir
 		return result, err
 	case mb.Owner != c.principal:
 		result.Code = wire.CodeExists
-	case !machine.HasSettings(&mb, storedSettings(item.Settings)):
+	case !machine.HasSettings(&mb, storedSettings(item.Settings), e.group.Level()):
 		result.Code = wire.CodePreconditionFailed
 	}
 	return result, nil

@@ -55,7 +55,7 @@ func (g *mailGroup) describeMailbox(mb *storage.Mailbox) (wire.MailboxInfo, erro
 		return wire.MailboxInfo{}, err
 	}
 	defer closer.Close()
-	info, err := mailboxInfo(snapshot, mb, g.ID(), g.server.numbers)
+	info, err := mailboxInfo(snapshot, mb, g.ID(), g.Level(), g.server.numbers)
 	if err != nil {
 		return info, err
 	}
@@ -70,7 +70,7 @@ func (g *mailGroup) describeMailbox(mb *storage.Mailbox) (wire.MailboxInfo, erro
 }
 
 // mailboxInfo builds the description of a mailbox for clients from a snapshot: its counts, settings and key epochs.
-func mailboxInfo(snapshot storage.Reader, mb *storage.Mailbox, group uint16, numbers numbering,
+func mailboxInfo(snapshot storage.Reader, mb *storage.Mailbox, group uint16, level uint8, numbers numbering,
 ) (wire.MailboxInfo, error) {
 	state, err := snapshot.MailboxState(mb.Number)
 	if err != nil {
@@ -89,10 +89,8 @@ func mailboxInfo(snapshot storage.Reader, mb *storage.Mailbox, group uint16, num
 	settings := machine.SettingsOf(mb)
 	info.LeaseMillis, info.TTLMillis = uint32(settings[machine.SettingLease]), settings[machine.SettingLife]
 	values := make([]wire.SettingValue, 0, len(settings))
-	for _, s := range schema.Settings {
-		if value := settings[s.Number]; s.IsReported(value) {
-			values = append(values, wire.SettingValue{Setting: wire.Setting(s.Number), Value: value})
-		}
+	for _, s := range machine.ReportedSettings(mb, level) {
+		values = append(values, wire.SettingValue{Setting: wire.Setting(s.Number), Value: s.Value})
 	}
 	info.SetSettings(values)
 	if mb.ReceiptConsent != nil {
@@ -227,7 +225,7 @@ func handleMailboxSet(r *request, m *wire.MailboxSet) (wire.Message, error) {
 		return nil, err
 	}
 	return r.proposeChange(change{
-		group: g, mailbox: mb, needs: wire.ActionManage, act: newSettingsEvent(r, mb, m.Settings),
+		group: g, mailbox: mb, needs: wire.ActionManage, act: newSettingsEvent(r, mb, m.Settings, g.Level()),
 		command: command.Append, after: func(o *machine.Outcome) {
 			g.endPace(o.Mailbox) // The delivery rate may have changed.
 			g.WakeReceivers(o)
@@ -255,18 +253,21 @@ func storedSettings(values []wire.SettingValue) (all []storage.Setting) {
 	return all
 }
 
+// namedAtZero lists the settings whose value 0 an audit event names by its word, and not as "default".
+var namedAtZero = []wire.Setting{wire.SettingAudit, wire.SettingKeysLast, wire.SettingRetryOrder}
+
 // newSettingsEvent returns the audit event for a change of settings. It returns nil if the owner makes the change
 // before it has published a key record, because that is part of creating the mailbox. It also returns nil if the owner
 // only extends a further key record.
-func newSettingsEvent(r *request, mb *storage.Mailbox, settings []wire.SettingValue) *machine.Audit {
+func newSettingsEvent(r *request, mb *storage.Mailbox, settings []wire.SettingValue, level uint8) *machine.Audit {
 	if mb.KeyVersion == 0 && r.isOwningService(mb) && !machine.Audited(mb) ||
-		len(settings) == 1 && extendsKeys(settings[0]) && machine.HasSettings(mb, storedSettings(settings)) {
+		len(settings) == 1 && extendsKeys(settings[0]) && machine.HasSettings(mb, storedSettings(settings), level) {
 		return nil
 	}
 	var details []string
 	for _, v := range settings {
 		var value any = v.Value
-		if v.Value == 0 && v.Setting != wire.SettingAudit {
+		if v.Value == 0 && !slices.Contains(namedAtZero, v.Setting) {
 			value = "default"
 		} else if _, ok := v.Duration(); ok {
 			value = millis(v.Value)

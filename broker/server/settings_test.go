@@ -40,7 +40,7 @@ func TestMailboxSet(t *testing.T) {
 	odd := wire.SettingValue{Setting: wire.SettingPause, Value: 4}
 	answer[*wire.Done](owner, set(hour, wire.SettingValue{Setting: wire.SettingMaxMessages, Value: 7}))
 	info := answer[*wire.MailboxInfo](owner, &wire.MailboxShow{Name: "a.box"})
-	if s := info.Settings(); len(s) != 22 || s[0] != hour || s[3].Value != 7 || s[2].Value != 20 {
+	if s := info.Settings(); len(s) != 23 || s[0] != hour || s[3].Value != 7 || s[2].Value != 20 {
 		t.Errorf("the mailbox says that it has %v", s)
 	}
 	if info.TTLMillis != hour.Value {

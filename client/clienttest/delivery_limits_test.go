@@ -231,12 +231,17 @@ func TestPostponedJobsTakeTurns(t *testing.T) {
 			return nil
 		})
 		f.sendJobs(postponed+20, 0)
-		if time.Sleep(time.Minute); good.Load() != 0 {
-			t.Fatalf("oldest first, %d good jobs have passed", good.Load())
+		if time.Sleep(35 * time.Second); good.Load() != 20 {
+			t.Fatalf("by default, %d of 20 good jobs are done", good.Load())
+		}
+		f.set(client.RetryInTurnsSetting(false))
+		f.sendJobs(20, 0)
+		if time.Sleep(time.Minute); good.Load() != 20 {
+			t.Fatalf("oldest first, %d good jobs have passed", good.Load()-20)
 		}
 		f.set(client.RetryInTurnsSetting(true))
-		if time.Sleep(30 * time.Second); good.Load() != 20 {
-			t.Errorf("in turns, %d of 20 good jobs are done", good.Load())
+		if time.Sleep(30 * time.Second); good.Load() != 40 {
+			t.Errorf("in turns, %d of 40 good jobs are done", good.Load())
 		}
 	})
 }

@@ -64,7 +64,7 @@ func BenchmarkGoodJobsBesidePostponed(b *testing.B) {
 		b.Run(fmt.Sprint(postponed), func(b *testing.B) {
 			for i := 0; b.Loop(); i++ {
 				name := fmt.Sprintf("jobs.%d.%d", postponed, i)
-				fillMailbox(b, c, name, postponed+good, client.RetryInTurnsSetting(true))
+				fillMailbox(b, c, name, postponed+good)
 				took, _ := timeGoodJobs(b, c, name, good, func(m *client.Message) error {
 					if time.Sleep(10 * time.Millisecond); m.Seq <= uint64(postponed) {
 						return client.NotNow(0)

@@ -130,7 +130,7 @@ func TestAdviceOnJobsThatKeepComingBack(t *testing.T) {
 	for cause, result := range map[string]error{"handed_back": client.NotNow(time.Second), "receiver_failing": errJob} {
 		t.Run(cause, func(t *testing.T) {
 			withFleets(t, 1000, func(t *testing.T, f fleet) {
-				f.set(client.MaxBackOffSetting(time.Second))
+				f.set(client.MaxBackOffSetting(time.Second), client.RetryInTurnsSetting(false))
 				f.start("worker", 1, 0, func(m *client.Message) error {
 					if time.Sleep(time.Second); m.Seq <= 5 {
 						return result
@@ -205,7 +205,7 @@ func TestAdviceOnALimitThatRetriesUseUp(t *testing.T) {
 	} {
 		t.Run(cause, func(t *testing.T) {
 			withFleets(t, 5, func(t *testing.T, f fleet) {
-				f.set(limit)
+				f.set(limit, client.RetryInTurnsSetting(false))
 				f.start("worker", 4, 0, func(m *client.Message) error {
 					if m.Seq > 12 {
 						return nil

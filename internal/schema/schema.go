@@ -12,7 +12,7 @@ import (
 	"slices"
 )
 
-// A Setting declares a mailbox setting. Its value is a number, and setting it to 0 restores the default.
+// A Setting declares a mailbox setting. Its value is a number, and 0 stands for Default.
 type Setting struct {
 	Number  uint8  // identifies it in the protocol and in stored rows
 	Const   string // the name of the generated Go constant
@@ -24,7 +24,7 @@ type Setting struct {
 	Min, Max uint64  // the range of a Duration, a Count, a Size or a Rate
 	Default  uint64  // for these kinds, a default of 0 is spelled "none"
 	Values   []Value // of a Choice by number, or of Flags by bit
-	// ClientDefault is what clients choose for a new mailbox, if that differs from Default.
+	// ClientDefault is what a new mailbox has and what the word "default" selects, if that differs from Default.
 	ClientDefault uint64
 
 	OwnerOnly bool // the manage permission is not enough to change it
@@ -43,7 +43,7 @@ const (
 	Duration Kind = iota + 1 // milliseconds
 	Count                    // a plain number
 	Size                     // bytes
-	Choice                   // one of Values; the first is the default
+	Choice                   // one of Values; the first has the value 0
 	Flags                    // any of Values
 	Rate                     // messages per hour
 )

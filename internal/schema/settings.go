@@ -165,7 +165,7 @@ var Settings = []Setting{
 	},
 	{
 		Number: 25, Const: "SettingKeysLast", Name: "keys-last", Level: 4, Group: groupSecurity, OwnerOnly: true,
-		Kind: Choice, Values: []Value{
+		Kind: Choice, ClientDefault: 2, Values: []Value{
 			{Word: "30d", Const: "KeysLastDefault", Doc: "senders can use a key record for 30 days"},
 			{Word: "ttl", Const: "KeysLastTTL", Doc: "they can use it for as long as the mailbox's TTL"},
 			{Word: "1y", Const: "KeysLastYear", Doc: "they can use it for 365 days, whatever the TTL", Level: 5},
@@ -173,7 +173,7 @@ var Settings = []Setting{
 		Help: "How long senders can send while the owner is away.",
 		Details: "With ttl, that is the mailbox's TTL, which must be above 30d. With ttl or 1y, all messages of " +
 			"that time are sealed to one key, and a compromised node can offer a stolen key to new senders for " +
-			"that long.",
+			"that long. The default is 30d for a mailbox with local keys.",
 	},
 	{
 		Number: 26, Const: "SettingLeaseExpiry", Name: "lease-expiry", Level: 5, Group: groupFailures,
@@ -196,11 +196,12 @@ var Settings = []Setting{
 	},
 	{
 		Number: 29, Const: "SettingRetryOrder", Name: "retry-order", Level: 7, Group: groupFailures,
-		Kind: Choice, Values: []Value{
+		Kind: Choice, ClientDefault: 1, Values: []Value{
 			{Word: "oldest", Const: "RetryOrderOldest", Doc: "a message that comes back goes before newer ones"},
 			{Word: "turns", Const: "RetryOrderTurns", Doc: "messages that keep coming back take turns with the others"},
 		},
 		Help:    "Whether messages that keep coming back go first, or take turns with the others.",
-		Details: "With turns, they get one delivery in eleven while others are ready.",
+		Details: "With turns, they get one delivery in eleven while others are ready. With oldest, they can starve " +
+			"the others.",
 	},
 }

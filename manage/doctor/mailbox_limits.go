@@ -39,7 +39,7 @@ func (e *explanation) explainMaxLeased() {
 	f.Evidence += "; no worker holds them, so their jobs may have failed"
 	f.advise("check the receiver's log. An SQS consumer keeps the place of a failed message until its visibility "+
 		"timeout ends, so limit such consumers by a rate instead: sealmq mailbox set %s max-leased=none "+
-		"delivery-rate=RATE retry-order=turns. If no job fails, and more may run at a time, raise max-leased", e.Name)
+		"delivery-rate=RATE. If no job fails, and more may run at a time, raise max-leased", e.Name)
 }
 
 func (e *explanation) explainDeliveryRate() {

@@ -8,20 +8,14 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-// WarnOfSettings says what a user may not expect of the settings that a mailbox has just got.
-func WarnOfSettings(e Env, box client.Mailbox) {
+// WarnOfSettings says what a user may not expect of a mailbox that has just got the settings asked.
+func WarnOfSettings(e Env, box client.Mailbox, asked []client.Setting) {
 	sayExcessOverLimits(e, box)
-	WarnOfRetention(e, box)
-	WarnOfRetryOrder(e, box)
-}
-
-// WarnOfRetryOrder warns of a delivery limit that a few messages can use up by coming back again and again.
-func WarnOfRetryOrder(e Env, box client.Mailbox) {
-	values := mapSettings(box)
-	if values[wire.SettingMaxLeased]+values[wire.SettingDeliveryRate] > 0 &&
-		values[wire.SettingRetryOrder] != wire.RetryOrderTurns && values[wire.SettingOrder] != wire.OrderStrict {
-		e.Say("retries go first in %s, and can use up its limit. To let other messages pass: "+
-			"sealmq mailbox set %[1]s retry-order=turns", box.Name)
+	warnOfRetention(e, box)
+	// Nodes list retry-order=oldest only if they have stored it, which they cannot do below feature level 8.
+	oldest := client.RetryInTurnsSetting(false)
+	if slices.Contains(asked, oldest) && len(box.Settings) > 0 && !slices.Contains(box.Settings, oldest) {
+		e.Say("%s keeps retry-order=oldest only until the cluster's upgrade is finished. Set it again then", box.Name)
 	}
 }
 
@@ -51,8 +45,8 @@ func sayExcessOverLimits(e Env, box client.Mailbox) {
 	}
 }
 
-// WarnOfRetention warns of retention settings that cannot have their full effect.
-func WarnOfRetention(e Env, box client.Mailbox) {
+// warnOfRetention warns of retention settings that cannot have their full effect.
+func warnOfRetention(e Env, box client.Mailbox) {
 	values := mapSettings(box)
 	switch keep := values[wire.SettingKeep]; {
 	case keep > values[wire.SettingLife]:

@@ -53,7 +53,6 @@ func limitToDeployment(ctx context.Context, c *client.Client, spec *client.Mailb
 			}
 		}
 	}
-	spec.ShortKeysByDefault = true
 	spec.Settings = slices.DeleteFunc(spec.Settings, func(s client.Setting) bool {
 		return reserved(s) || needsSignature(s) && slices.Contains(present.Settings, s)
 	})

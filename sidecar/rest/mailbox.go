@@ -38,7 +38,12 @@ func (s *server) ensureMailbox(w http.ResponseWriter, r *route.Request) (err err
 	ctx, cancel := s.backend.Request(r.Context())
 	defer cancel()
 	c := s.backend.Client()
-	if s.tokens.ScopeOf(r.Token()) != token.Full {
+	isDeployment := s.tokens.ScopeOf(r.Token()) != token.Full
+	spec.ShortKeysByDefault = isDeployment
+	if err := ops.ResolveSpec(ctx, c, settings, &spec); err != nil {
+		return err
+	}
+	if isDeployment {
 		if err := limitToDeployment(ctx, c, &spec); err != nil {
 			return err
 		}

@@ -350,6 +350,11 @@ func testKeysLast(t *testing.T, f fixture) {
 	equal(t, "after another change", set(200, "lasting", `"ttl":"300d"`).Settings["keys-last"], "ttl")
 	equal(t, "turned off", set(200, "lasting", `"keys-last":"30d"`).Settings["keys-last"] == "ttl", false)
 	s.create("lasting.later", "")
+	equal(t, "the default", set(200, "lasting", `"keys-last":"default"`).Settings["keys-last"], "1y")
+	for _, status := range []int{201, 200} {
+		local := set(status, "lasting.local", `"keys":"local","keys-last":"default"`)
+		equal(t, "the default with local keys", local.Settings["keys-last"], "30d")
+	}
 	says(t, set(400, "lasting.later", `"keys-last":"ttl"`), "bad_request", "TTL above 30 days")
 	equal(t, "an existing mailbox", set(200, "lasting.later", lasting).Settings["keys-last"], "ttl")
 }

@@ -53,7 +53,6 @@ func createPipeline(t *testing.T, seed uint64) *pipeline {
 		p.cluster.run("--context", credentials, "mailbox", "create", s.owns)
 		p.cluster.setMailbox(s.owns, "lease=2s", "backoff=100ms", "backoff-max=500ms", "failures=10000")
 	}
-	p.setRetryOrder(billingMailbox)
 	return p
 }
 
@@ -70,20 +69,12 @@ func startPipeline(t *testing.T, seed uint64) *pipeline {
 	return p
 }
 
-// setRetryOrder runs the guide's command for a mailbox of billing.
-func (p *pipeline) setRetryOrder(mailbox string) {
-	arguments := readGuideCommand(p.t, "retry-order=turns")
-	arguments[slices.Index(arguments, billingMailbox)] = mailbox
-	p.cluster.run(arguments...)
-}
-
 // addBillingMailbox creates a mailbox of billing that the shop sends to. One failure makes a dead letter there.
 func (p *pipeline) addBillingMailbox(mailbox string) {
 	p.cluster.run("service", "add", "billing", "--owns", mailbox, "--out", p.cluster.credentialsOf("billing"))
 	p.cluster.run("service", "add", "shop", "--sends", mailbox, "--out", p.cluster.credentialsOf("shop"))
 	p.cluster.run("--context", p.cluster.credentialsOf("billing"), "mailbox", "create", mailbox)
 	p.cluster.setMailbox(mailbox, "lease=5s", "failures=1")
-	p.setRetryOrder(mailbox)
 }
 
 func (p *pipeline) startShopRelay() {

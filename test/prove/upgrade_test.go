@@ -76,12 +76,20 @@ func TestRollingUpgrade(t *testing.T) {
 		t.Errorf("the cluster has left level %d by itself", level)
 	}
 
+	program.command("--as prove mailbox create prove.starved prove.oldest")
+	program.checkRetryOrder("prove.starved", "oldest")
 	newer.commands("upgrade finish --yes", "--as prove mailbox set prove.old ttl=1h",
 		"--as prove mailbox create prove.new --set max-messages=1", "--as prove send prove.new message")
 	tr.await(200)
 	if c.checkFinalNack("prove.old"); c.level() != machine.Level {
 		t.Errorf("after the upgrade the cluster has level %d", c.level())
 	}
+	program.checkRetryOrder("prove.starved", "turns")
+	program.commands("--as prove mailbox set prove.oldest retry-order=oldest",
+		"--as prove export prove.oldest --to $TREE/oldest.zst", "--as prove mailbox rm prove.oldest --yes",
+		"--as prove import $TREE/oldest.zst")
+	program.checkRetryOrder("prove.oldest", "oldest")
+	c.compareReplicas()
 	for _, prefix := range []string{"prove.n1", "prove.n2", "prove.newer"} {
 		for _, build := range []*cluster{program, newer} {
 			if !build.sendStep(prefix) {
@@ -99,6 +107,18 @@ func TestRollingUpgrade(t *testing.T) {
 		t.Error(line)
 	}
 	t.Logf("%d sends acknowledged, %d lost, %d of unknown outcome", sent, lost, tr.unknown)
+}
+
+// checkRetryOrder checks whether a postponed message that is ready again goes before a newer one. The mailbox must be
+// empty, and is left so.
+func (c *cluster) checkRetryOrder(box, want string) {
+	c.t.Helper()
+	c.commands("--as prove send "+box+" postponed", "--as prove send "+box+" newer")
+	c.commands("--as prove nack --delay 12h "+c.lease("prove", box), "--as prove mailbox retry "+box+" --all")
+	receive := func() any { return c.command("--as prove recv --wait 30s " + box)[0].(map[string]any)["seq"] }
+	if first, second := receive().(float64), receive().(float64); (first < second) != (want == "oldest") {
+		c.t.Errorf("%s delivers %v before %v, which is not retry-order=%s", box, first, second, want)
+	}
 }
 
 // checkFindings checks for each of some findings whether the doctor has it.

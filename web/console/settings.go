@@ -129,6 +129,10 @@ func planSettings(v *visit) (*plan, error) {
 	p.Args = append([]string{"mailbox", "set", name}, changes...)
 	p.run = func(ctx context.Context) (*notice, error) {
 		defer v.console.survey.expire()
+		settings, err := ops.ResolveSettings(ctx, v.Client, name, changes, settings)
+		if err != nil {
+			return nil, err
+		}
 		return done("The settings are changed.", v.setMailbox(ctx, name, settings))
 	}
 	return p, nil
@@ -138,7 +142,7 @@ func (v *visit) setMailbox(ctx context.Context, name string, settings []client.S
 	box, err := v.Client.SetMailbox(ctx, name, settings...)
 	if err == nil {
 		warnings := ops.Env{Timeout: env.Timeout, Say: v.warn, Step: env.Step}
-		ops.WarnOfSettings(warnings, box)
+		ops.WarnOfSettings(warnings, box, settings)
 		ops.WarnOfBacklog(ctx, warnings, v.Client, name, settings)
 		if tooLow := box.CheckDeliveryRate(); tooLow != nil {
 			v.warn("%v", tooLow)

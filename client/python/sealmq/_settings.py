@@ -80,8 +80,9 @@ class MailboxSettings(TypedDict, total=False):
         keys_last:
             How long senders can send while the owner is away. Only the owner can change it. With ttl, that is the
             mailbox's TTL, which must be above 30d. With ttl or 1y, all messages of that time are sealed to one key, and
-            a compromised node can offer a stolen key to new senders for that long.
-            Values: 30d, ttl, 1y. Default: 30d.
+            a compromised node can offer a stolen key to new senders for that long. The default is 30d for a mailbox
+            with local keys.
+            Values: 30d, ttl, 1y. Default: 1y.
         lease_expiry:
             What an expired lease counts as. With crash, poison messages are isolated before they fail.
             Values: crash, failure. Default: crash.
@@ -94,8 +95,8 @@ class MailboxSettings(TypedDict, total=False):
             Values: a rate such as 50/s, 10/m or 5/h, or none. Default: none.
         retry_order:
             Whether messages that keep coming back go first, or take turns with the others. With turns, they get one
-            delivery in eleven while others are ready.
-            Values: oldest, turns. Default: oldest.
+            delivery in eleven while others are ready. With oldest, they can starve the others.
+            Values: oldest, turns. Default: turns.
     """
 
     ttl: timedelta | float | None

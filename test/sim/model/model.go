@@ -71,7 +71,7 @@ type Settings struct {
 	Keep                                       time.Duration
 	KeepMessages                               int
 	Signs                                      bool // receipts=signed
-	Turns                                      bool // retry-order=turns
+	Turns                                      bool // the default retry-order, in place of oldest
 	MaxLeased                                  int
 	DeliveryEvery                              time.Duration // delivery-rate; at least 100 ms, so that a burst is one
 }

@@ -19,7 +19,7 @@ const (
 	timeLimit, retryDelay = 2 * time.Second, 200 * time.Millisecond
 	// slack is what a bound adds to the time that the handlers need.
 	slack = 3 * time.Second
-	// With retry-order=turns, a failing job keeps its place for attemptsInPlace attempts, and a postponed job for one.
+	// A failing job keeps its place for attemptsInPlace attempts, and a postponed job for one.
 	// After that, one of them is delivered after every retryEvery other jobs.
 	attemptsInPlace, retryEvery = 3, 10
 )
@@ -49,7 +49,7 @@ func postponeAfterWaiting(ctx context.Context, _ *job) error {
 	return client.NotNow(retryDelay)
 }
 
-// hangUntilDead keeps the default order of retries, so the good jobs may wait until the hanging ones are dead.
+// hangUntilDead has jobs that die before they lose their places, so the good jobs may wait until then.
 func hangUntilDead(s *scene) error {
 	const failures = 2
 	q := s.newQueue(withBackoff(retryDelay, retryDelay, client.FailuresSetting(failures))...)
@@ -85,15 +85,14 @@ func hangBeyondLimit(s *scene) error {
 
 // hangInTurns has hanging jobs that outlive the scene.
 func hangInTurns(s *scene) error {
-	turns := client.RetryInTurnsSetting(true)
-	q := s.newQueue(withBackoff(retryDelay, retryDelay, client.FailuresSetting(1000), turns)...)
+	q := s.newQueue(withBackoff(retryDelay, retryDelay, client.FailuresSetting(1000))...)
 	bad := q.sendJobs(s.between(2*handlers, 3*handlers), job{bad: true})
 	q.startWorker("the worker", handlers, handleBadJobs(hangUntilCancelled), client.TimeLimit(timeLimit))
 	return q.requireTurns(bad, q.sendJobs(10, job{}), attemptsInPlace*len(bad))
 }
 
 func postponeInTurns(s *scene) error {
-	q := s.newQueue(client.RetryInTurnsSetting(true))
+	q := s.newQueue()
 	bad := q.sendJobs(s.between(2*handlers, 30), job{bad: true})
 	q.startWorker("the worker", handlers, handleBadJobs(postponeAfterWaiting))
 	return q.requireTurns(bad, q.sendJobs(10, job{}), len(bad))
@@ -101,7 +100,7 @@ func postponeInTurns(s *scene) error {
 
 // cureWithTurns changes the order of retries when postponed jobs have begun to starve the good ones.
 func cureWithTurns(s *scene) error {
-	q := s.newQueue()
+	q := s.newQueue(client.RetryInTurnsSetting(false))
 	bad := q.sendJobs(s.between(4*handlers, 30), job{bad: true})
 	good := q.sendJobs(10, job{})
 	q.startWorker("the worker", handlers, handleBadJobs(postponeAfterWaiting))

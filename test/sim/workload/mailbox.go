@@ -64,7 +64,7 @@ func (l *Workload) declareStanding() {
 		s.Lease = 5 * time.Second
 		return l.declare(owner, name, s)
 	}
-	l.jobs = add(billing, "jobs", model.Settings{TTL: longTTL, Failures: 3, Signs: true})
+	l.jobs = add(billing, "jobs", model.Settings{TTL: longTTL, Failures: 3, Signs: true, Turns: true})
 	l.log = add(billing, "feed.log", model.Settings{TTL: longTTL, Failures: 2, Keep: longTTL, KeepMessages: 3})
 	l.feeds = []*mailbox{
 		add(billing, "feed.a", model.Settings{Failures: 2}),
@@ -150,9 +150,12 @@ func (b *mailbox) spec() client.MailboxSpec {
 		client.DropOldestSetting(s.DropOldest), client.StrictOrderSetting(s.Strict),
 		client.ContinueOnDeadSetting(s.Continue), client.KeepSetting(s.Keep),
 		client.KeepMessagesSetting(uint64(s.KeepMessages)), client.SignedReceiptsSetting(s.Signs),
-		client.AuditSetting(b.audited), client.KeysLastSetting(b.extended), client.RetryInTurnsSetting(s.Turns),
+		client.AuditSetting(b.audited), client.KeysLastSetting(b.extended),
 		client.MaxLeasedSetting(uint64(s.MaxLeased)),
 	}, func(s client.Setting) bool { return s.Value == 0 })
+	if !s.Turns {
+		settings = append(settings, client.RetryInTurnsSetting(false))
+	}
 	if s.DeliveryEvery > 0 {
 		settings = append(settings, client.DeliveryRateSetting(1, s.DeliveryEvery))
 	}

@@ -116,8 +116,8 @@ export interface MailboxSettings {
   /**
    * How long senders can send while the owner is away. Only the owner can change it. With ttl, that is the mailbox's
    * TTL, which must be above 30d. With ttl or 1y, all messages of that time are sealed to one key, and a compromised
-   * node can offer a stolen key to new senders for that long.
-   * Default: 30d.
+   * node can offer a stolen key to new senders for that long. The default is 30d for a mailbox with local keys.
+   * Default: 1y.
    */
   keysLast?: '30d' | 'ttl' | '1y'
   /**
@@ -138,8 +138,8 @@ export interface MailboxSettings {
   deliveryRate?: `${number}/${'s' | 'm' | 'h'}` | 'none'
   /**
    * Whether messages that keep coming back go first, or take turns with the others. With turns, they get one
-   * delivery in eleven while others are ready.
-   * Default: oldest. Nodes report only other values.
+   * delivery in eleven while others are ready. With oldest, they can starve the others.
+   * Default: turns.
    */
   retryOrder?: 'oldest' | 'turns'
 }

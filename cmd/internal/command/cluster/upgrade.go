@@ -53,7 +53,10 @@ func newUpgradeStatus(a *cli.App) *cobra.Command {
 }
 
 const upgradeFinishHelp = `Enables all features that the nodes support. Afterwards, no node can be rolled back: an
-older version refuses to start and leaves the data unchanged.`
+older version refuses to start and leaves the data unchanged.
+
+From feature level 8, retries take turns in every mailbox. If a mailbox needs
+retry-order=oldest, set that after this command.`
 
 func newUpgradeFinish(a *cli.App) *cobra.Command {
 	return &cobra.Command{

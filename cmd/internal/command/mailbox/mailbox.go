@@ -76,14 +76,20 @@ func newCreate(a *cli.App) *cobra.Command {
 				return err
 			}
 			return a.With(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+				specs := make([]client.MailboxSpec, len(names))
+				for i, name := range names {
+					specs[i] = client.MailboxSpec{Name: name, Settings: settings, MustBeNew: !ensure}
+					if signed {
+						specs[i].Policy = envelope.PolicySigned
+					}
+					if err := ops.ResolveSpec(ctx, c, set, &specs[i]); err != nil {
+						return err
+					}
+				}
 				if noKeys {
-					return createEmpty(ctx, a, c, names, settings)
+					return createEmpty(ctx, a, c, specs)
 				}
-				spec := client.MailboxSpec{Settings: settings, MustBeNew: !ensure}
-				if signed {
-					spec.Policy = envelope.PolicySigned
-				}
-				return createWithKeys(ctx, a, c, names, spec)
+				return createWithKeys(ctx, a, c, specs)
 			})
 		},
 	}
@@ -95,12 +101,8 @@ func newCreate(a *cli.App) *cobra.Command {
 	return c
 }
 
-// createWithKeys creates mailboxes that are all like spec. If one fails, it still creates the others.
-func createWithKeys(ctx context.Context, a *cli.App, c *client.Client, names []string, spec client.MailboxSpec) error {
-	var specs []client.MailboxSpec
-	for _, spec.Name = range names {
-		specs = append(specs, spec)
-	}
+// createWithKeys creates mailboxes. If one fails, it still creates the others.
+func createWithKeys(ctx context.Context, a *cli.App, c *client.Client, specs []client.MailboxSpec) error {
 	results, _ := c.EnsureMailboxes(ctx, specs...) // each result has its error
 	boxes := showEnsured(ctx, c, results)
 	d := api.MailboxesCreated{MailboxList: api.MailboxList{Kind: "MailboxList"}}
@@ -108,23 +110,22 @@ func createWithKeys(ctx context.Context, a *cli.App, c *client.Client, names []s
 	for i, r := range results {
 		item := api.MailboxOf("", boxes[i])
 		switch {
-		case r.Err != nil && len(names) == 1:
+		case r.Err != nil && len(specs) == 1:
 			return fail.Needs(wire.ActionManage, r.Name, c, r.Err)
 		case r.Err != nil:
 			item = api.Mailbox{Name: r.Name, Code: fail.CodeOf(r.Err)}
 		case r.Created:
-			ops.WarnOfRetention(a.Env(), boxes[i])
-			ops.WarnOfRetryOrder(a.Env(), boxes[i])
+			ops.WarnOfSettings(a.Env(), boxes[i], specs[i].Settings)
 		case r.Changed:
 			item.Existed = "changed"
-			ops.WarnOfBacklog(ctx, a.Env(), c, r.Name, spec.Settings)
+			ops.WarnOfBacklog(ctx, a.Env(), c, r.Name, specs[i].Settings)
 		default:
 			item.Existed = "unchanged"
 		}
 		all.Add(r.Name, r.Err)
 		d.Items = append(d.Items, item)
 	}
-	if len(names) == 1 && spec.MustBeNew {
+	if len(specs) == 1 && specs[0].MustBeNew {
 		return a.Out.Document(api.MailboxOf("Mailbox", boxes[0]))
 	}
 	return cmp.Or(a.Out.Document(d), all.Err())
@@ -154,7 +155,7 @@ func showEnsured(ctx context.Context, c *client.Client, results []client.Ensured
 }
 
 // createEmpty creates mailboxes without keys: all at once, or one after the other if they have settings.
-func createEmpty(ctx context.Context, a *cli.App, c *client.Client, names []string, settings []client.Setting) error {
+func createEmpty(ctx context.Context, a *cli.App, c *client.Client, specs []client.MailboxSpec) error {
 	d := api.MailboxesCreated{MailboxList: api.MailboxList{Kind: "MailboxList", Items: []api.Mailbox{}}}
 	var all fail.Tally
 	add := func(name string, item api.Mailbox, err error) {
@@ -163,12 +164,16 @@ func createEmpty(ctx context.Context, a *cli.App, c *client.Client, names []stri
 		}
 		d.Items = append(d.Items, item)
 	}
-	if len(settings) > 0 {
-		for _, name := range names {
-			box, err := c.CreateMailbox(ctx, name, client.NoKeys(), client.With(settings...))
-			add(name, api.MailboxOf("", box), err)
+	if len(specs[0].Settings) > 0 {
+		for _, spec := range specs {
+			box, err := c.CreateMailbox(ctx, spec.Name, client.NoKeys(), client.With(spec.Settings...))
+			add(spec.Name, api.MailboxOf("", box), err)
 		}
 	} else {
+		var names []string
+		for _, spec := range specs {
+			names = append(names, spec.Name)
+		}
 		results, err := c.CreateMailboxes(ctx, names)
 		if err != nil {
 			return err
@@ -348,9 +353,8 @@ func setHelp() string {
 	return help.String() + setNotes
 }
 
-const setNotes = `Each key is shown with its default, which KEY=default restores. Most new mailboxes
-start with keys-last=1y; see sealmq help mailbox create. JSON and audit events have life
-for ttl, and backoff-most for backoff-max. Input accepts those names too.
+const setNotes = `Each key is shown with its default, which KEY=default restores. JSON and audit events have
+life for ttl, and backoff-most for backoff-max. Input accepts those names too.
 
 A change applies to later sends and receives. Stored messages keep their TTL, and lowering
 a limit does not delete any message immediately. The exceptions are keep, keep-messages and
@@ -382,7 +386,7 @@ func newSet(a *cli.App) *cobra.Command {
 				return err
 			}
 			return a.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				return setMailbox(ctx, a, c, args[0], settings, prolong)
+				return setMailbox(ctx, a, c, args[0], args[1:], settings, prolong)
 			})
 		},
 	}
@@ -391,10 +395,15 @@ func newSet(a *cli.App) *cobra.Command {
 }
 
 func setMailbox(
-	ctx context.Context, a *cli.App, c *client.Client, name string, settings []client.Setting, prolong bool,
+	ctx context.Context, a *cli.App, c *client.Client, name string, texts []string, settings []client.Setting,
+	prolong bool,
 ) error {
 	request, cancel := a.Request(ctx)
 	defer cancel()
+	settings, err := ops.ResolveSettings(request, c, name, texts, settings)
+	if err != nil {
+		return fail.HintOn(client.CodePermissionDenied, err, "%s", ownersOnlyHint())
+	}
 	box, err := changeSettings(request, c, name, settings)
 	if err != nil {
 		return err
@@ -411,7 +420,7 @@ func setMailbox(
 	if err := a.Out.Document(d); err != nil {
 		return err
 	}
-	ops.WarnOfSettings(a.Env(), box)
+	ops.WarnOfSettings(a.Env(), box, settings)
 	return nil
 }
 
