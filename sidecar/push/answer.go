@@ -34,10 +34,13 @@ func (a *answer) postpones() bool {
 	return a.status == http.StatusTooManyRequests || a.status == http.StatusServiceUnavailable
 }
 
-// overloaded reports whether other messages are likely to get the same answer.
-func (a *answer) overloaded() bool {
-	return a.postpones() || a.status == http.StatusBadGateway || a.status == http.StatusGatewayTimeout
+// isFromProxy reports whether a reverse proxy has answered, because the webhook has not.
+func (a *answer) isFromProxy() bool {
+	return a.status == http.StatusBadGateway || a.status == http.StatusGatewayTimeout
 }
+
+// overloaded reports whether other messages are likely to get the same answer.
+func (a *answer) overloaded() bool { return a.postpones() || a.isFromProxy() }
 
 // delay returns how long to postpone a message that was delivered attempts times.
 func (a *answer) delay(attempts int, now time.Time) time.Duration {

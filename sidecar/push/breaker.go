@@ -14,6 +14,7 @@ const (
 
 // A breaker is a circuit breaker. It decides whether a request without an answer is the failure of its message, or
 // part of an outage. An accepted connection does not tell, because a TCP forwarder accepts it for a dead application.
+// A reverse proxy's 502 or 504 counts as no answer.
 //
 // It numbers the requests as they begin. An answer proves only that the webhook was up when its request began, because
 // an application that shuts down still finishes its requests.
@@ -36,7 +37,7 @@ func (b *breaker) beginRequest() uint64 {
 	return b.begun
 }
 
-// noteAnswer takes an answer with any status, and reports whether it ends an outage.
+// noteAnswer takes an answer of the webhook, and reports whether it ends an outage.
 func (b *breaker) noteAnswer(request uint64, message string) (recovered bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

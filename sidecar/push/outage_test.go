@@ -46,16 +46,26 @@ func TestPushingResumesBesideASlowRequest(t *testing.T) {
 	})
 }
 
-// A TCP forwarder accepts connections while its target is down. It then closes them, or lets them hang.
+// A forwarder accepts connections while its target is down. It then closes them, lets them hang, or answers itself.
 func TestOutageBehindAForwarder(t *testing.T) {
-	for name, hang := range map[string]time.Duration{"closed": 0, "hanging": time.Hour} {
+	for name, tt := range map[string]struct {
+		hang   time.Duration
+		status int
+	}{
+		"closed": {}, "hanging": {hang: time.Hour},
+		"bad gateway": {status: http.StatusBadGateway}, "gateway timeout": {status: http.StatusGatewayTimeout},
+	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(w *world) {
 				w.create("bills", client.FailuresSetting(2))
 				var healthy atomic.Bool
-				h := w.hook(func(_ http.ResponseWriter, r *request) {
-					if !healthy.Load() {
-						r.linger(hang)
+				h := w.hook(func(out http.ResponseWriter, r *request) {
+					switch {
+					case healthy.Load():
+					case tt.status != 0:
+						out.WriteHeader(tt.status)
+					default:
+						r.linger(tt.hang)
 						panic(http.ErrAbortHandler)
 					}
 				}).start()

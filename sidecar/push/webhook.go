@@ -123,7 +123,7 @@ func (w *webhook) work(ctx, finishing context.Context) error {
 		request, began := w.breaker.beginRequest(), time.Now()
 		a, err := w.push(handling, m)
 		switch {
-		case err == nil:
+		case err == nil && !a.isFromProxy():
 			if w.breaker.noteAnswer(request, webhookID(m)) {
 				w.recovered.Store(true)
 			}
@@ -134,7 +134,7 @@ func (w *webhook) work(ctx, finishing context.Context) error {
 			return errRelease
 		case ctx.Err() != nil && !errors.Is(err, errTimeout): // the webhook was probably stopped with the sidecar
 			return errInterrupted
-		case errors.Is(err, errTimeout), errors.Is(err, errClosed):
+		case err == nil, errors.Is(err, errTimeout), errors.Is(err, errClosed):
 			if w.breaker.noteSilence(webhookID(m)) {
 				pause(errSilent)
 				delay := w.breaker.chooseDelay(m.Attempt, time.Since(began))
