@@ -32,8 +32,6 @@ spec:
             - --token-file=/etc/sealmq-token/token
             - --probe-listen=:7481
             - --grace=2s
-            - --outage-timeout=10s
-            - --sqs-group-batches
           env:
             - name: SEALMQ_SIDECAR_SQS_URL_TOKEN
               valueFrom:

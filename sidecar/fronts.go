@@ -34,8 +34,8 @@ func (p *parts) sqs() (*sqs.API, error) {
 		Map: p.SQSMap, AcceptDenyPolicies: p.SQSAcceptDenyPolicies,
 		Backend: p.backend, Tokens: p.tokens, Prefix: p.SQSPrefix, Owners: p.SQSOwners, Log: p.log,
 		GroupBatches: p.SQSGroupBatches, KeepOpen: p.SQSKeepOpen, ShortKeys: p.SQSShortKeys,
-		DeleteExpired: p.SQSDeleteExpired, PurgeDead: p.SQSPurgeDead,
-		PlainURLs: p.SQSPlainURLs, InboxKeys: p.SQSInboxKeys, EmptyOnOutage: p.SQSEmptyOnOutage,
+		DeleteExpired: p.SQSDeleteExpired, PurgeSparesDead: p.SQSPurgeSparesDead,
+		PlainURLs: p.SQSPlainURLs, InboxKeys: p.SQSInboxKeys, FailOnOutage: p.SQSFailOnOutage,
 	})
 	if err != nil {
 		return nil, configError(err)

@@ -36,8 +36,8 @@ const (
 	DefaultPort   = 7480
 	// DefaultGrace and finishWithin together stay below the 30 s after which Kubernetes kills a container.
 	DefaultGrace = 25 * time.Second
-	// AdvisedOutageTimeout is the [Config.OutageTimeout] of a sidecar that runs a program, and of "sealmq dev".
-	AdvisedOutageTimeout = 10 * time.Second
+	// DefaultOutageTimeout is the [Config.OutageTimeout] that the commands set by default.
+	DefaultOutageTimeout = 10 * time.Second
 	// finishWithin is how long the requests that are running after the grace period have to finish.
 	finishWithin = 3 * time.Second
 )
@@ -68,15 +68,16 @@ type Config struct {
 	Push      push.Config
 
 	SQSGroupBatches, SQSKeepOpen, SQSShortKeys, SQSAcceptDenyPolicies bool // see [sqs.Options]
-	SQSDeleteExpired, SQSPurgeDead, SQSPlainURLs, SQSInboxKeys        bool // likewise
-	SQSEmptyOnOutage                                                  bool // likewise
+	SQSDeleteExpired, SQSPurgeSparesDead, SQSPlainURLs, SQSInboxKeys  bool // likewise
+	SQSFailOnOutage                                                   bool // likewise
 
-	Memory        int64           // see [backend.Config]
-	Timeout       time.Duration   // see [backend.Config]
-	OutageTimeout time.Duration   // see [backend.Config]
-	Grace         time.Duration   // how long sends and acks are still served after the stop has begun
-	Hurry         <-chan struct{} // ends the grace period when it is closed; may be nil
-	Log           *slog.Logger    // may be nil
+	Memory          int64           // see [backend.Config]
+	Timeout         time.Duration   // see [backend.Config]
+	OutageTimeout   time.Duration   // see [backend.Config]
+	OwnTimeoutsStay bool            // see [backend.Config]
+	Grace           time.Duration   // how long sends and acks are still served after the stop has begun
+	Hurry           <-chan struct{} // ends the grace period when it is closed; may be nil
+	Log             *slog.Logger    // may be nil
 
 	progressWithin time.Duration // tests shorten it
 }
@@ -132,7 +133,7 @@ func Start(cfg Config) (_ *Sidecar, err error) {
 	s.backend, err = backend.New(backend.Config{
 		Client: cfg.Client, IdentityFile: cfg.IdentityFile, Memory: cfg.Memory, Timeout: cfg.Timeout,
 		Usable: func() error { return s.tokens.Ready() }, Log: s.log, Metrics: s.registry,
-		OutageTimeout: cfg.OutageTimeout,
+		OutageTimeout: cfg.OutageTimeout, OwnTimeoutsStay: cfg.OwnTimeoutsStay,
 	})
 	if err != nil {
 		return nil, err

@@ -47,6 +47,8 @@ type Config struct {
 	// requests fail at once, except for those that settle or extend a lease. After a freeze of the process, it
 	// counts anew.
 	OutageTimeout time.Duration
+	// OwnTimeoutsStay exempts the requests of [WithTimeout] from OutageTimeout.
+	OwnTimeoutsStay bool
 
 	renewEvery time.Duration // tests shorten it
 }

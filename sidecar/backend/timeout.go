@@ -56,13 +56,14 @@ func WithTimeout(ctx context.Context, timeout time.Duration) context.Context {
 	return context.WithValue(ctx, ownTimeoutKey{}, timeout)
 }
 
-// requestTimeout is like [Backend.Timeout] for a request that may have its own timeout. An outage shortens that too.
+// requestTimeout is like [Backend.Timeout] for a request that may have its own timeout. An outage shortens that too,
+// except under [Config.OwnTimeoutsStay].
 func (b *Backend) requestTimeout(ctx context.Context) time.Duration {
 	own, hasOwn := ctx.Value(ownTimeoutKey{}).(time.Duration)
 	switch limit := b.Timeout(); {
 	case !hasOwn:
 		return limit
-	case limit < b.cfg.Timeout:
+	case limit < b.cfg.Timeout && !b.cfg.OwnTimeoutsStay:
 		return min(own, limit)
 	}
 	return own

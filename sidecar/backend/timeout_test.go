@@ -33,6 +33,18 @@ func TestOutageTimeoutCountsFromTheOutage(t *testing.T) {
 	})
 }
 
+func TestOutageShortensOwnTimeoutUnlessItStays(t *testing.T) {
+	bench := newBench(t, clienttest.Options{})
+	bench.cluster.Kill(bench.cluster.Nodes()...)
+	for stays, want := range map[bool]time.Duration{false: unreachableTimeout, true: time.Minute} {
+		b := bench.as("shop", func(c *Config) { c.OutageTimeout, c.OwnTimeoutsStay = 1, stays })
+		harness.Eventually(t, "the outage is noticed", func() bool { return b.Timeout() == unreachableTimeout })
+		if got := b.requestTimeout(WithTimeout(t.Context(), time.Minute)); got != want {
+			t.Errorf("with OwnTimeoutsStay %v: %v, want %v", stays, got, want)
+		}
+	}
+}
+
 func TestLongOutageFailsRequestsButNotAcks(t *testing.T) {
 	b := newBench(t, clienttest.Options{}).as("shop", func(c *Config) { c.Timeout, c.OutageTimeout = time.Hour, 1 })
 	harness.Eventually(b.T, "the backend is ready", func() bool { return b.Ready() == nil })

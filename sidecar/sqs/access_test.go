@@ -124,18 +124,20 @@ func TestPlainURLsKeepTheTokenOutOfMessages(t *testing.T) {
 		}
 		w.holds("jobs", 1)
 
-		released, address := start(false)
-		released.answersXML(released.do(formRequest(address, replyTo(address))), 200, "<MessageId>")
-		if log := released.Log(); !strings.Contains(log, "--sqs-plain-urls") || strings.Contains(log+s.Log(), token) {
+		usual, address := start(false)
+		usual.answersXML(usual.do(formRequest(address, replyTo(address))), 400, "--sqs-plain-urls")
+		w.holds("jobs", 1)
+		if log := usual.Log() + s.Log(); strings.Contains(log, token) {
 			t.Errorf("the log is: %s", log)
 		}
 	})
 }
 
-func TestPlainURLsFindTheTokenInEveryPartOfAMessage(t *testing.T) {
+func TestURLTokenIsRefusedInEveryPartOfAMessage(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
+		const next = "NEXT/TOKEN-0123456789"
 		for _, token := range []string{"URL-TOKEN-0123456789", "URL/TOKEN+0123456789"} {
-			s := w.sidecar("shop", func(c *sidecar.Config) { c.SQSURLTokens, c.SQSPlainURLs = []string{token}, true })
+			s := w.sidecar("shop", func(c *sidecar.Config) { c.SQSURLTokens = []string{token, next} })
 			address, queue := sqs.EndpointFor(s.URL, token), w.create("jobs")
 			attribute := func(list, name, kind, value string) []string {
 				return []string{"MessageBody", "a", list + ".1.Name", name, list + ".1.Value.DataType", kind,
@@ -143,6 +145,7 @@ func TestPlainURLsFindTheTokenInEveryPartOfAMessage(t *testing.T) {
 			}
 			for _, leak := range [][]string{
 				{"MessageBody", token},
+				{"MessageBody", sqs.EndpointFor(s.URL, next)},
 				{"MessageBody", strings.ReplaceAll(address+" ", "/", `\/`)},
 				{"MessageBody", strings.ReplaceAll(token, "/", `\/`)},
 				{"MessageBody", url.QueryEscape(address)},
@@ -159,6 +162,7 @@ func TestPlainURLsFindTheTokenInEveryPartOfAMessage(t *testing.T) {
 			traced := formRequest(address, form("SendMessage", "QueueUrl", queue, "MessageBody", "a"))
 			traced.Header.Set("X-Amzn-Trace-Id", token)
 			s.answersXML(s.do(traced), 400, "contains the token")
+			s.fails("InvalidParameterValue", "SendMessage", with(queue, "MessageBody", address)) // It is signed.
 			w.holds("jobs", 0)
 		}
 	})

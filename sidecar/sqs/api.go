@@ -43,11 +43,11 @@ type Options struct {
 	KeepOpen           bool // new queues get keys-last=1y, also from a deployment token
 	ShortKeys          bool // without KeepOpen, new queues get keys-last=30d, also from the full token
 	DeleteExpired      bool // new queues get the shortest dead-keep
-	PurgeDead          bool // PurgeQueue also deletes the dead letters of the mailbox
+	PurgeSparesDead    bool // PurgeQueue leaves the dead letters of the mailbox
 	AcceptDenyPolicies bool // a Policy that denies something is stored, although it has no effect
-	PlainURLs          bool // queue URLs lack the token of the endpoint, and no message may contain it
+	PlainURLs          bool // queue URLs lack the token of the endpoint
 	InboxKeys          bool // a receiver that asks for all message attributes gets the inbox key too
-	EmptyOnOutage      bool // a long poll that meets an outage ends without messages, and without an error
+	FailOnOutage       bool // a long poll that meets an outage fails, and does not end empty
 }
 
 // API is the HTTP handler of the SQS API.
@@ -90,8 +90,8 @@ func New(o Options) (*API, error) {
 		movers:     newMovers(),
 
 		groupBatches: o.GroupBatches, keepOpen: o.KeepOpen, acceptDenials: o.AcceptDenyPolicies, shortKeys: o.ShortKeys,
-		deleteExpired: o.DeleteExpired, purgeDead: o.PurgeDead, plainURLs: o.PlainURLs, inboxKeys: o.InboxKeys,
-		emptyOnOutage: o.EmptyOnOutage,
+		deleteExpired: o.DeleteExpired, purgeDead: !o.PurgeSparesDead, plainURLs: o.PlainURLs, inboxKeys: o.InboxKeys,
+		emptyOnOutage: !o.FailOnOutage,
 	}, nil
 }
 

@@ -46,8 +46,8 @@ func (c *call) deleteQueue(in *queueInput) (empty, error) {
 	return empty{}, cl.DeleteMailbox(ctx, a.mailbox)
 }
 
-// purgeQueue deletes the messages that SQS clients can see. The retained messages of the mailbox stay, and so do its
-// dead letters without [Options.PurgeDead].
+// purgeQueue deletes the messages that SQS clients can see, and the dead letters of the mailbox except under
+// [Options.PurgeSparesDead]. Its retained messages stay.
 func (c *call) purgeQueue(in *queueInput) (empty, error) {
 	a, err := c.locate(in.QueueURL)
 	if err != nil {

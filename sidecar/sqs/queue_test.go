@@ -427,7 +427,7 @@ func (w queueWorld) testPurge(t *testing.T) {
 	counts("3", "1", "2")
 	w.shop.ok("PurgeQueue", obj{"QueueUrl": url})
 	counts("0", "0", "0")
-	if m, err := w.goShop.ShowMailbox(t.Context(), "full"); m.Dead != 1 {
+	if m, err := w.goShop.ShowMailbox(t.Context(), "full"); err != nil || m.Dead != 0 {
 		t.Errorf("the mailbox has %d dead letters, error %v", m.Dead, err)
 	}
 }

@@ -21,8 +21,8 @@ const (
 
 var errPollOverdue = errors.New("the cluster has not answered the poll")
 
-// pollThroughOutage repeats a receive that meets an outage until its wait is over. It then returns the error, or no
-// messages if the sidecar is set to that.
+// pollThroughOutage repeats a receive that meets an outage until its wait is over. It then returns no messages, or
+// the error under [Options.FailOnOutage].
 func (c *call) pollThroughOutage(in *receiveMessageInput, wanted selection) (any, error) {
 	began := time.Now()
 	if wait := c.findWait(in); wait > 0 && c.emptyOnOutage {

@@ -7,8 +7,8 @@ import (
 	"github.com/sealmq/sealmq/sidecar"
 )
 
-func failingFast(c *sidecar.Config)   { c.OutageTimeout = sidecar.AdvisedOutageTimeout }
-func emptyOnOutage(c *sidecar.Config) { c.SQSEmptyOnOutage = true }
+func failingFast(c *sidecar.Config)  { c.OutageTimeout = sidecar.DefaultOutageTimeout }
+func failOnOutage(c *sidecar.Config) { c.SQSFailOnOutage = true }
 
 // wantTime fails the test unless call takes from least to most.
 func wantTime(t *testing.T, least, most time.Duration, call func()) {
@@ -22,7 +22,7 @@ func wantTime(t *testing.T, least, most time.Duration, call func()) {
 
 func TestLongPollKeepsItsWaitInAnOutage(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
-		s, url := w.sidecar("shop", failingFast), w.create("jobs", "ReceiveMessageWaitTimeSeconds", "5")
+		s, url := w.sidecar("shop", failingFast, failOnOutage), w.create("jobs", "ReceiveMessageWaitTimeSeconds", "5")
 		s.expect("", url)
 		w.send(url, "waiting")
 		w.cluster.Kill(w.cluster.Nodes()...)
@@ -45,10 +45,10 @@ func TestLongPollKeepsItsWaitInAnOutage(t *testing.T) {
 }
 
 func TestLongPollEndsEmptyInAnOutage(t *testing.T) {
-	for name, change := range map[string]func(*sidecar.Config){"patient": emptyOnOutage, "failing fast": failingFast} {
+	for name, changes := range map[string][]func(*sidecar.Config){"patient": nil, "failing fast": {failingFast}} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(t *testing.T, w *world) {
-				s, url := w.sidecar("shop", change, emptyOnOutage), w.create("jobs")
+				s, url := w.sidecar("shop", changes...), w.create("jobs")
 				s.fails("QueueDoesNotExist", "ReceiveMessage", with(url+"2", "WaitTimeSeconds", 10))
 				time.AfterFunc(time.Second, func() { w.cluster.Kill(w.cluster.Nodes()...) })
 				for range 6 {

@@ -46,7 +46,7 @@ func TestHTTPProlongsOnlyOnRequest(t *testing.T) {
 
 func TestOptionsRemoveExpiredMessages(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
-		s := w.sidecar("shop", func(c *sidecar.Config) { c.SQSDeleteExpired, c.SQSPurgeDead = true, true })
+		s := w.sidecar("shop", func(c *sidecar.Config) { c.SQSDeleteExpired, c.SQSPurgeSparesDead = true, true })
 		w.create("kept", "MessageRetentionPeriod", "60")
 		s.create("brief", "MessageRetentionPeriod", "60")
 		for _, queue := range []string{"kept", "brief"} {
@@ -62,9 +62,9 @@ func TestOptionsRemoveExpiredMessages(t *testing.T) {
 			}
 		}
 		readable("brief", false)
-		w.ok("PurgeQueue", with("kept"))
-		readable("kept", true)
 		s.ok("PurgeQueue", with("kept"))
+		readable("kept", true)
+		w.ok("PurgeQueue", with("kept"))
 		readable("kept", false)
 	})
 }

@@ -18,15 +18,20 @@ const hiddenToken = "[token]"
 // tokenInPath matches a token in a URL, even one that is cut short or is not the request's own.
 var tokenInPath = regexp.MustCompile(tokenPath + `[^/]+`)
 
-// spellToken returns the token in the request's path, if any, as it appears in text, URLs and JSON. A token that the
-// sidecar has generated has only one spelling.
-func (c *call) spellToken() (spellings []string) {
+// spellToken returns the token in the request's path, if any, as it appears in text, URLs and JSON.
+func (c *call) spellToken() []string {
 	inPath, isSet := strings.CutPrefix(c.basePath, tokenPath)
 	if !isSet {
 		return nil
 	}
 	plain, _ := url.PathUnescape(inPath)
-	for _, s := range []string{plain, inPath} {
+	return listSpellings(plain, inPath)
+}
+
+// listSpellings returns tokens as they appear in text, URLs and JSON. A token that the sidecar has generated has only
+// one spelling.
+func listSpellings(tokens ...string) (spellings []string) {
+	for _, s := range tokens {
 		quoted := strconv.Quote(s)
 		quoted = quoted[1 : len(quoted)-1]
 		spellings = append(spellings, s, url.QueryEscape(s), quoted, strings.ReplaceAll(quoted, "/", `\/`))
@@ -35,23 +40,29 @@ func (c *call) spellToken() (spellings []string) {
 	return slices.Compact(spellings)
 }
 
-// checkTokenStays looks for the endpoint's token in a message, whose receiver could act as this identity with it.
-// Libraries put queue URLs into messages without being asked, as JMS does for a reply.
+// checkTokenStays refuses a message with a token of the endpoint, because its receiver could act as this identity.
+// Libraries put queue URLs into messages without being asked, as JMS does for a reply. Such a URL can have another
+// token than the request, as during a rotation.
 func (c *call) checkTokenStays(f *sendFields) error {
 	isSent := func(s string) bool {
 		inherited := func(header string) bool { return strings.Contains(c.request.Header.Get(header), s) }
 		return f.contains(s) || inherited(traceRequestHeader) || inherited("Tracestate")
 	}
-	if !slices.ContainsFunc(c.spellToken(), isSent) {
+	var tokens []string
+	if inPath, isSet := strings.CutPrefix(c.basePath, tokenPath); isSet {
+		tokens = append(tokens, inPath)
+	}
+	for _, s := range c.tokens.URLTokens() {
+		tokens = append(tokens, s, url.PathEscape(s))
+	}
+	if !slices.ContainsFunc(listSpellings(tokens...), isSent) {
 		return nil
 	}
+	advice := "Send the queue's name, or start the sidecar with --sqs-plain-urls, so that queue URLs lack the token"
 	if c.plainURLs {
-		return errInvalidParameterValue.errorf("the message contains the token of the sidecar's endpoint. Send the " +
-			"queue's name, or the URL that GetQueueUrl returns")
+		advice = "Send the queue's name, or the URL that GetQueueUrl returns"
 	}
-	c.warnings.Warn("a message contains the token of the SQS endpoint, with which its receiver can act as " +
-		"this identity. Start the sidecar with --sqs-plain-urls, and replace the token if it comes from a file")
-	return nil
+	return errInvalidParameterValue.errorf("the message contains the token of the sidecar's endpoint. %s", advice)
 }
 
 // contains reports whether any part of the message contains s.

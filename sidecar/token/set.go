@@ -106,6 +106,9 @@ func (s *Set) Ready() error {
 // HasURLTokens reports whether the scope URL has a source.
 func (s *Set) HasURLTokens() bool { return s.url != nil }
 
+// URLTokens returns the tokens of the scope URL, which the caller must not modify.
+func (s *Set) URLTokens() []string { return s.url.listTokens() }
+
 // Full returns the tokens of the scope Full, which the caller must not modify.
 func (s *Set) Full() []string { return s.full.listTokens() }
 

@@ -31,7 +31,7 @@ func startJavaSite(t *testing.T) *javaSite {
 	j.flags, _, _ = strings.Cut(j.flags, " -- ")
 
 	tokenFile, urlTokenFile := filepath.Join(j.dir, "token"), filepath.Join(j.dir, "url-token")
-	// The last value of a flag counts. The page's own tests run without batches, so these cover Spring with them.
+	// The page's own tests run without batches, so these cover Spring with them.
 	j.billing = &sidecar{name: "billing", url: "http://127.0.0.1:0", args: slices.Concat([]string{
 		"sealmq", "--context", filepath.Join(j.dir, "billing.creds"), "sidecar",
 		"--token-file", tokenFile, "--sqs-url-token-file", urlTokenFile,

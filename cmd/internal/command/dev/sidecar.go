@@ -66,7 +66,7 @@ func (d *dev) startSidecar(address, contextFile string) (*sidecar.Sidecar, *api.
 	s, err := sidecar.Start(sidecar.Config{
 		Client: options, IdentityFile: filepath.Join(tree.IdentityDir(d.dir, name), provision.IdentityFile),
 		TokenFile: tokenFile, Listen: address, ListenFlag: "--sidecar-port", Timeout: d.Timeout,
-		SQSURLTokenFile: urlTokenFile, SQSGroupBatches: true, OutageTimeout: sidecar.AdvisedOutageTimeout,
+		SQSURLTokenFile: urlTokenFile, OutageTimeout: sidecar.DefaultOutageTimeout,
 		Log: cli.NewLogger(log, "json", new(slog.LevelVar)),
 	})
 	if err != nil {

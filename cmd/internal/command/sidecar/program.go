@@ -87,12 +87,6 @@ func (s *command) configureForProgram(flags *pflag.FlagSet) privateTokens {
 	if !flags.Changed("listen") {
 		cfg.Listen = "127.0.0.1:0"
 	}
-	if !flags.Changed("sqs-group-batches") {
-		cfg.SQSGroupBatches = true
-	}
-	if !flags.Changed("outage-timeout") {
-		cfg.OutageTimeout = sidecar.AdvisedOutageTimeout
-	}
 	private := privateTokens{full: rand.Text(), url: rand.Text()}
 	cfg.Tokens, cfg.SQSURLTokens = append(cfg.Tokens, private.full), append(cfg.SQSURLTokens, private.url)
 	return private

@@ -9,6 +9,7 @@ import (
 	"syscall"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/internal/sys/ingress"
@@ -33,8 +34,7 @@ It listens on a free port, and gives the program private tokens in these variabl
   SEALMQ_SIDECAR_URL      for the HTTP API
   SEALMQ_SIDECAR_TOKEN    its bearer token
 
-The program does not inherit the variables with the service's credentials. This form
-implies --sqs-group-batches and --outage-timeout 10s.
+The program does not inherit the variables with the service's credentials.
 
 Without a PROGRAM, the sidecar needs a token from a file or a variable; see "sealmq help
 environment". A missing file is created. The token of --token-file is the bearer token of
@@ -43,7 +43,9 @@ HTTP, and the secret access key of SQS, whose access key ID is the service's nam
 After SIGTERM, this form hands out no more messages, but serves sends and acks for the
 time in --grace. Ctrl-C stops it at once.
 
-The sidecar starts even if the cluster is down.`
+The sidecar starts even if the cluster is down. After an outage has lasted for the time in
+--outage-timeout, requests fail at once. Without a PROGRAM, the default of that flag
+shortens neither a --timeout that you give, nor a request's own timeout.`
 
 const example = `  sealmq --context billing.creds sidecar -- celery --app tasks worker
   sealmq --context shop.creds sidecar --token-file shop.token
@@ -56,11 +58,17 @@ type command struct {
 	memory     string
 	privateDir string
 	push       pushFlags
+
+	purgeDead, emptyOnOutage bool // The configuration has their opposites, so that its zero value is the default.
 }
 
 // NewCommand returns the command "sealmq sidecar".
 func NewCommand(a *cli.App) *cobra.Command {
-	s := &command{App: a}
+	return (&command{App: a}).define()
+}
+
+// define returns the command with its flags.
+func (s *command) define() *cobra.Command {
 	c := &cobra.Command{
 		Use: "sidecar [flags] [-- PROGRAM [ARG...]]", Short: "Serve HTTP, the SQS API and webhooks for one service",
 		Long: help + "\n\n" + pushHelp, Example: example,
@@ -71,7 +79,7 @@ func NewCommand(a *cli.App) *cobra.Command {
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			s.config.SQSShortKeys = cmd.Flags().Changed("sqs-keep-open") && !s.config.SQSKeepOpen
+			s.applyDefaults(cmd.Flags())
 			if err := readTokenVariables(&s.config); err != nil {
 				return err
 			}
@@ -115,21 +123,36 @@ func NewCommand(a *cli.App) *cobra.Command {
 		"give a deployment token's new queues keys-last=1y too; with =false, no queue gets it")
 	flags.BoolVar(&cfg.SQSDeleteExpired, "sqs-delete-expired", false,
 		"create queues with dead-keep=1m, so that expired messages do not stay readable")
-	flags.BoolVar(&cfg.SQSPurgeDead, "sqs-purge-dead", false,
+	flags.BoolVar(&s.purgeDead, "sqs-purge-dead", true,
 		"let PurgeQueue also delete the mailbox's dead letters, such as expired messages")
 	flags.BoolVar(&cfg.SQSPlainURLs, "sqs-plain-urls", false,
 		"leave the endpoint's token out of queue URLs, for clients that post to the endpoint")
 	flags.BoolVar(&cfg.SQSInboxKeys, "sqs-inbox-keys", false,
 		"add the attribute sqs:inbox-key for SQS receivers that ask for all attributes")
-	flags.BoolVar(&cfg.SQSEmptyOnOutage, "sqs-empty-on-outage", false,
-		"let an SQS long poll end empty in an outage, for consumers that do not survive an error")
+	flags.BoolVar(&s.emptyOnOutage, "sqs-empty-on-outage", true,
+		"let an SQS long poll end empty in an outage; with =false, it fails")
 	flags.StringVar(&s.memory, "memory", "128MiB", "`SIZE` of the memory for the bodies of running requests")
 	flags.DurationVar(&cfg.Grace, "grace", sidecar.DefaultGrace,
 		"how long to serve sends and acks after SIGTERM, or after the program has exited")
-	flags.DurationVar(&cfg.OutageTimeout, "outage-timeout", 0,
+	flags.DurationVar(&cfg.OutageTimeout, "outage-timeout", sidecar.DefaultOutageTimeout,
 		"fail requests at once after the cluster has been unreachable for this long; 0 for never")
 	s.push.define(flags)
 	return c
+}
+
+// applyDefaults sets the parts of the configuration that no single flag holds.
+func (s *command) applyDefaults(flags *pflag.FlagSet) {
+	cfg := &s.config
+	cfg.SQSShortKeys = flags.Changed("sqs-keep-open") && !cfg.SQSKeepOpen
+	cfg.SQSPurgeSparesDead = !s.purgeDead
+	cfg.SQSFailOnOutage = !s.emptyOnOutage
+	if hasProgram := flags.NArg() > 0; hasProgram || flags.Changed("outage-timeout") {
+		return
+	}
+	cfg.OwnTimeoutsStay = true
+	if flags.Changed("timeout") {
+		cfg.OutageTimeout = 0
+	}
 }
 
 // rangesFlag is a flag with address ranges, separated by commas. It can be repeated.
