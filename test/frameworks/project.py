@@ -69,7 +69,7 @@ class Project:
             "DATABASE_URL": re.sub(r"^\w+", "postgresql+psycopg", database_url),
         }
         shutil.copytree(HERE / "projects/sqlalchemy", directory, dirs_exist_ok=True)
-        for name, source in (read_files(framework) | read_files("Report errors to Sentry")).items():
+        for name, source in read_files(framework).items():
             (directory / name).write_text(source)
 
     def find_handler(self):

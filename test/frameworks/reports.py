@@ -3,8 +3,11 @@
 import asyncio
 import json
 import threading
+from contextlib import contextmanager
 
+import sealmq
 import sentry_sdk
+from sentry_sdk.integrations.dedupe import DedupeIntegration
 
 _threads, _tasks = threading.Barrier(8), asyncio.Barrier(8)
 
@@ -28,4 +31,18 @@ async def fail_async(message):
     raise RuntimeError(message.text())
 
 
-sentry_sdk.init(transport=LocalTransport(), include_local_variables=False)
+@contextmanager
+def report_job(message):
+    """The hook that the guide of 0.7.0 printed."""
+    with sentry_sdk.isolation_scope():
+        try:
+            yield
+        except sealmq.NotNow:
+            raise
+        except Exception:
+            sentry_sdk.capture_exception()
+            raise
+
+
+# Sentry's own check for duplicates would hide a second report.
+sentry_sdk.init(transport=LocalTransport(), disabled_integrations=[DedupeIntegration()])

@@ -116,26 +116,31 @@ def test_the_code_is_clean_and_its_test_passes_twice_in_one_process(project):
     project.run("python -m pytest -q")
 
 
-def test_each_report_to_sentry_names_the_user_of_its_own_job(project, mq):
+def test_each_failure_is_reported_to_sentry_once_with_its_own_user(project, mq):
     shutil.copy(HERE / "reports.py", project.directory)
     path = project.find_handler()
     handler = "reports.fail_async" if FRAMEWORK == "FastAPI" else "reports.fail"
-    source = edit(path.read_text(), {", bill, ": f", {handler}, around=monitoring.report_job, "})
-    path.write_text("import monitoring, reports\n" + source)
+    source = "import reports\n" + edit(path.read_text(), {", bill, ": f", {handler}, "})
+    without_log = {"logging.basicConfig(level=logging.INFO)": "logging.getLogger('sealmq').propagate = False"}
+    with_hook = {"time_limit=": "around=reports.report_job, time_limit="}
     users = [f"user{number}" for number in range(2 * CONCURRENCY)]
     mq.ensure_mailbox("store.orders", failures=1)
-    for user in users:
-        mq.send("store.orders", user)
+    for changes in ({}, without_log, with_hook):
+        path.write_text(edit(source, changes))
+        mq.purge_mailbox("store.orders", states=["dead"])
+        mq.send_batch("store.orders", users)
+        (project.directory / "sentry.log").write_text("")
 
-    worker = project.start("worker", project.worker)
-    eventually(lambda: mq.show_mailbox("store.orders").dead == len(users))
-    worker.send_signal(signal.SIGTERM)
-    assert worker.wait(PATIENCE) == 0
-    reports = [json.loads(line) for line in project.read_log("sentry").splitlines()]
-    failures = [report for report in reports if "exception" in report]  # The others are the sidecar's log.
-    assert not any(report.get("user") for report in reports if report not in failures)
-    named = [(report["exception"]["values"][-1]["value"], report.get("user", {}).get("id", "")) for report in failures]
-    assert sorted(named) == sorted((user, user) for user in users)
+        worker = project.start("worker", project.worker)
+        eventually(lambda: mq.show_mailbox("store.orders").dead == len(users))
+        worker.send_signal(signal.SIGTERM)
+        assert worker.wait(PATIENCE) == 0
+        reports = [json.loads(line) for line in project.read_log("sentry").splitlines()]
+        assert not any(report.get("user") for report in reports if "exception" not in report)  # the sidecar's log
+        failures = [(report["exception"]["values"][-1], report) for report in reports if "exception" in report]
+        named = [(error["value"], report.get("user", {}).get("id", "")) for error, report in failures]
+        assert sorted(named) == sorted((user, user) for user in users), changes
+        assert not any("vars" in frame for error, _ in failures for frame in error["stacktrace"]["frames"])
 
 
 def test_200_jobs_leave_200_rows(project, database, mq):

@@ -4,7 +4,7 @@
 
     with sealmq.connect() as mq:  # reads SEALMQ_CREDENTIALS
         mq.send("billing.orders", b"order 17", idempotency_key="order-17")
-        mq.work("shop.jobs", handle, concurrency=8, time_limit=60, own_process=True)
+        mq.work("shop.jobs", handle, concurrency=8, time_limit=60)
 
 The package has no cryptography. It contains the program sealmq, and starts it as a private child process that seals and
 opens the messages. For asyncio, use `sealmq.aio.connect`. For tests, see `sealmq.testing`.

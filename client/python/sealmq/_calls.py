@@ -75,9 +75,12 @@ class Call(Generic[T]):
     """How many seconds it may take beyond the client's timeout. None stands for no limit."""
     timeout: float | None = None
     """Its own timeout, in place of the client's."""
+    lacks_timeout: bool = False
+    """Whether its route takes a timeout, and it names none."""
 
     def set_timeout(self, timeout: Duration | None) -> Call[T]:
         """Give a send its own timeout, unless that is None."""
+        self.lacks_timeout = timeout is None
         if timeout is not None:
             self.timeout = to_seconds("timeout", timeout)
             self.path = add_query(self.path, {"timeout": timeout})
@@ -175,6 +178,7 @@ def request(
     path = build_mailbox_path(mailbox, "/request", timeout=timeout)
     call = _make_send(path, to_bytes(body), {**options, "reply_to": reply_to}, Contents)
     call.wait = to_seconds("timeout", timeout or 1)  # A call with a wait may last long.
+    call.lacks_timeout = timeout is None
     return call
 
 

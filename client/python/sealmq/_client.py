@@ -10,6 +10,7 @@ from datetime import datetime
 from typing import TYPE_CHECKING, BinaryIO, NoReturn
 
 from . import _calls, _jobs
+from ._admission import admitting_call
 from ._clock import read_clock
 from ._endpoint import choose_endpoint
 from ._errors import SealMQError, make_closed_error
@@ -31,7 +32,7 @@ from ._options import (
     to_bytes,
     to_seconds,
 )
-from ._owner import BACKSTOP_AFTER, Owner, admitting_call
+from ._owner import Owner
 from ._settings import MailboxSettings
 from ._tracing import make_tracer
 from ._transport import Transport
@@ -192,7 +193,7 @@ class Client:
         handler: Callable[[Message], object],
         *,
         stop: StopEvent | None = None,
-        own_process: bool = False,
+        own_process: bool | None = None,
         **options: Unpack[WorkOptions],
     ) -> None:
         """Call a handler in a pool of threads, for each message of a mailbox or a pattern.
@@ -201,21 +202,22 @@ class Client:
         backoff, and finally becomes a dead letter. It can also raise `NotNow` or `NeverAgain`. The lease lasts for as
         long as the handler runs.
 
-        Each job has its own copy of the caller's context variables. In a Flask application context, jobs that can
-        overlap each get a new one, whose teardown precedes the ack. A single handler keeps the caller's, so it must end
-        its database transaction in every case.
+        Each job has its own copy of the caller's context variables, and its own scope of Sentry. In a Flask application
+        context, each job gets a new one, whose teardown precedes the ack.
 
-        After `time_limit`, `message.cancelled` is true, and an exception is a failure whose last error names the limit.
-        Python cannot interrupt a thread, so use `own_process`. Without it, a handler that still runs after `grace`
-        fails its message, and the worker stops and raises an error with the code `timeout`. Let the process exit.
+        Python cannot interrupt a thread, so a worker with a `time_limit` owns its process, which something must
+        restart. A job that reaches the limit fails, the other jobs get `grace`, and the process and its descendants
+        end, with the exit code 1.
 
         The worker continues through outages. It stops gracefully when `stop` is set or the client is closed, and in the
-        main thread at SIGTERM and Ctrl-C. After Ctrl-C, it raises KeyboardInterrupt.
+        main thread at SIGTERM and Ctrl-C. After Ctrl-C, it raises KeyboardInterrupt. Another handler of SIGTERM runs
+        after the stop, except that a worker with `stop` that does not own its process leaves the signal to it.
 
         Args:
-            own_process: The process exists for this call, and something restarts it. A job that reaches `time_limit`
-                then always fails: the other jobs get `grace`, and the process and its descendants end, with the exit
-                code 1. SIGTERM stops the worker even if it has a handler, which runs afterwards.
+            own_process: Whether the process exists for this call. With a time limit, it is required beside `stop`,
+                under pytest or a web server, outside the main thread, beside another worker and on Windows. With
+                False, the limit only sets `message.cancelled`, and an exception is then a failure. A handler that
+                still runs after `grace` fails its message, and the worker raises an error with the code `timeout`.
         """
         self.work_all({mailbox: handler}, stop=stop, own_process=own_process, **options)
 
@@ -224,16 +226,16 @@ class Client:
         handlers: Mapping[str, Callable[[Message], object] | Handler],
         *,
         stop: StopEvent | None = None,
-        own_process: bool = False,
+        own_process: bool | None = None,
         **options: Unpack[WorkOptions],
     ) -> None:
         """Like `work`, with a worker for each mailbox or pattern. A stop, or the end of one worker, stops them all.
 
         The options apply to each worker. To give one its own, pass `Handler(function, concurrency=2)`.
         """
-        with _jobs.reporting_ending(), admitting_call(own_process):
-            plans = _jobs.plan_all(handlers, options, BACKSTOP_AFTER if own_process else None)
-            self._run_workers(plans, stop, Owner(self._transport.endpoint, plans) if own_process else None)
+        admitting = admitting_call(self._transport.endpoint, handlers, options, own_process, stop is not None)
+        with _jobs.reporting_ending(), admitting as (plans, owner):
+            self._run_workers(plans, stop, owner)
 
     def _run_workers(self, plans: list[_jobs.WorkPlan], stop: StopEvent | None, owner: Owner | None) -> None:
         workers = [Worker(self._transport, self._tracer, plan, owner) for plan in plans]
@@ -246,7 +248,6 @@ class Client:
             run_workers(workers, stop, owner)
         finally:
             for worker in workers:
-                worker.flask.close()
                 worker.caches.close()
                 del self._workers[worker]
 

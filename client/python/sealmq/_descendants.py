@@ -36,8 +36,8 @@ class Descendants:
     def __init__(self) -> None:
         if sys.platform == "linux" and not _has_own_proc():
             raise make_config_error(
-                "own_process needs /proc to find the processes that jobs have started",
-                "Mount /proc for the PID namespace of this process",
+                "a worker that owns its process needs /proc to find the processes that jobs have started",
+                "Mount /proc for the PID namespace of this process, or pass own_process=False",
             )
         self._mark = secrets.token_hex(16)
         self._frozen: set[int] = set()

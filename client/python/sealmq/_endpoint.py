@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from typing import Any
 from urllib.parse import urlsplit
 
-from ._calls import Call
+from ._calls import Call, add_query
 from ._child import Child
 from ._errors import SealMQError, UnavailableError, make_config_error
 from ._options import ConnectOptions, check_names, to_seconds
@@ -31,6 +31,8 @@ REUSE_WITHIN = 2.0
 _ANSWER_MARGIN = 1.0
 """How long the sidecar has for its answer after a call's own timeout."""
 _DEFAULT_TIMEOUT = 30.0
+_MIN_OWN_TIMEOUT, _MAX_OWN_TIMEOUT = 1.0, 600.0
+"""Every route that takes a timeout accepts this range."""
 _DEFAULT_MEMORY = "1GiB"
 """It is only a limit. The sidecar's own default allows five streams, and a few handlers would take them all."""
 _BROKEN = "the connection to the sidecar broke"
@@ -46,6 +48,13 @@ class Endpoint:
     child: Child | None = None
     url: str = "http://sealmq"
     ca_file: str | None = None
+    passes_timeout: bool = False
+    """Whether sends must name the client's timeout, because the caller has given one that the sidecar does not know."""
+
+    def build_target(self, call: Call[Any]) -> str:
+        if not (self.passes_timeout and call.lacks_timeout):
+            return call.path
+        return add_query(call.path, {"timeout": min(max(self.timeout, _MIN_OWN_TIMEOUT), _MAX_OWN_TIMEOUT)})
 
     def build_headers(self, call: Call[Any]) -> dict[str, str]:
         return {**call.headers, "Authorization": f"Bearer {self.token}"}
@@ -122,13 +131,14 @@ def _plan_child(credentials: dict[str, str], timeout: float, options: ConnectOpt
     identity = options.get("identity")
     command += [f"--as={identity}", "sidecar"] if identity else ["sidecar"]
     command += [f"--memory={options.get('memory') or _DEFAULT_MEMORY}"]
+    seconds = 0.0  # Only the application knows whether its calls should give up before their timeout.
     if (given := options.get("outage_timeout")) is not None:
         seconds = to_seconds("outage_timeout", given)
         if seconds < 0.001:  # Until its first connection, the child counts as cut off too.
             raise make_config_error(
                 "outage_timeout must be above zero", "Allow a second or two for the first connection"
             )
-        command += [f"--outage-timeout={seconds:.3f}s"]
+    command += [f"--outage-timeout={seconds:.3f}s"]
     token = secrets.token_urlsafe(32)
     parent_dir = options.get("runtime_dir")
     child = Child(command, {**replace_credentials(credentials), _TOKEN: token}, os.fspath(parent_dir or "") or None)
@@ -155,7 +165,8 @@ def _check_remote(url: str, timeout: float, options: ConnectOptions) -> Endpoint
     lines = (options.get("token") or os.environ.get(_TOKEN, "")).removeprefix("\ufeff").split()
     if not lines or not (lines[0].isascii() and lines[0].isprintable()):
         raise make_config_error("the token of the sidecar is missing or damaged", f"Pass token, or set ${_TOKEN}")
-    return Endpoint(lines[0], timeout, None, url.rstrip("/"), os.fspath(ca_file) if ca_file else None)
+    has_timeout = options.get("timeout") is not None
+    return Endpoint(lines[0], timeout, None, url.rstrip("/"), os.fspath(ca_file) if ca_file else None, has_timeout)
 
 
 def _check_authorities(path: str) -> None:

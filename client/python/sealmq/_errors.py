@@ -21,6 +21,9 @@ class SealMQError(Exception):
         retryable: Whether the same call may succeed later, and is safe to repeat.
     """
 
+    _is_public = False
+    """Whether its text is known to have no name, so that any log may get it."""
+
     def __init__(
         self,
         code: str,

@@ -32,6 +32,7 @@ from ._forks import ForkExit
 from ._models import Delivery, Document
 from ._options import Handler, WorkOptions, check_names, encode_fields, to_seconds
 from ._scopes import MisuseError
+from ._sentry import SentryScope
 
 _log = logging.getLogger("sealmq")
 
@@ -209,7 +210,7 @@ def make_stuck_error(plan: WorkPlan) -> SealMQError:
     detail = (
         f"stopped because a handler was still running {plan.overrun:g}s after its time limit of {plan.time_limit:g}s"
     )
-    return UnavailableError("timeout", detail, "Exit the process to end the handler, or pass own_process=True")
+    return UnavailableError("timeout", detail, "Exit the process to end the handler, or let the worker own it")
 
 
 def note_backoff(message: Delivery, event: Document) -> None:
@@ -241,13 +242,13 @@ class Judge:
         self._next_report = 0.0
         self._unreported = 0
 
-    def judge(self, message: Delivery, error: BaseException | None) -> Document:
+    def judge(self, message: Delivery, error: BaseException | None, sentry: SentryScope) -> Document:
         self.fork_exit.check(error)  # A hook can fork too.
         if error is None and message._has_failed_nack:
             error = RuntimeError("the handler has returned after its nack had failed")
         if error is None:
             return {"handle": message.handle, "verdict": "done"}
-        error = unwrap_verdict(error)
+        raised, error = error, unwrap_verdict(error)
         if isinstance(error, NotNow):
             delay = max(clamp_delay(error.seconds), _MIN_DELAY)
             return {"handle": message.handle, "verdict": "not_now", **encode_fields({"delay": delay})}
@@ -255,6 +256,7 @@ class Judge:
         has_given_up = message.cancelled and not message._is_overdue and not is_final
         if has_given_up or isinstance(error, KeyboardInterrupt | MisuseError):
             return make_interrupted_result(message)
+        sentry.report_failure(raised)
         with suppress(Exception):  # An odd exception can break its own formatting, and the job still needs a result.
             self._report_failure(message, error, is_final or message.last_try)
         verdict = "never_again" if is_final else "failed"
@@ -312,7 +314,7 @@ def raise_first(errors: Sequence[BaseException]) -> None:
 def report_ending(error: BaseException) -> None:
     if not isinstance(error, Exception):  # Ctrl-C is no error, and SystemExit was logged as the failure of its job.
         return
-    if _log.hasHandlers():
+    if _log.hasHandlers() or (isinstance(error, SealMQError) and error._is_public):
         _log.error("an error ends a worker: %s", _describe(error))
     else:  # As with a failure, the text may have a name.
         _log.error(

@@ -26,7 +26,7 @@ from . import _calls, _jobs, _signals, _stacks
 from ._clock import read_clock
 from ._descendants import Descendants
 from ._endpoint import Endpoint
-from ._errors import SealMQError, UnavailableError, make_config_error
+from ._errors import SealMQError, UnavailableError
 from ._exit_timer import set_exit_timer
 from ._models import Delivery, Document
 from ._transport import Transport
@@ -42,39 +42,6 @@ _EXIT_SECONDS = 7.0
 _RETRY_AFTER = _EXIT_SECONDS + 1
 BACKSTOP_AFTER = _TIMER_AFTER_GRACE + _EXIT_SECONDS + 4
 """How long after the end of a grace period the sidecar may step in."""
-
-_calls_at_work: list[bool] = []  # For each call of this process, it says whether that owns the process.
-_calls_lock = threading.Lock()
-
-
-@contextmanager
-def admitting_call(own_process: bool) -> Iterator[None]:
-    """Refuse an owner that cannot keep its promises, and any worker whose jobs the exit of an owner would cut off."""
-    if own_process and sys.platform == "win32":
-        raise make_config_error("own_process is not available on Windows", "Leave it out, and exit when work raises")
-    if own_process and threading.current_thread() is not threading.main_thread():
-        raise make_config_error("own_process needs the main thread", "Call work there, in a process of its own")
-    calls = _calls_at_work
-    with _calls_lock:
-        if calls and (own_process or any(calls)):
-            raise make_config_error(
-                "a worker with own_process cannot share its process with another call of work",
-                "Pass all mailboxes to one call of work_all",
-            )
-        calls.append(own_process)
-    try:
-        yield
-    finally:
-        calls.remove(own_process)
-
-
-def _forget_calls() -> None:
-    global _calls_at_work, _calls_lock
-    _calls_at_work, _calls_lock = [], threading.Lock()
-
-
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_forget_calls)
 
 
 class OwnedWorker(Protocol):
@@ -122,7 +89,6 @@ class Owner:
         self._watcher.start()
         try:
             self._descendants.start_marking()
-            _signals.claim_sigterm()
             yield
         except Exception as error:
             if self._jobs or self._is_ending:  # The caller will not see it.
@@ -132,7 +98,6 @@ class Owner:
             self._has_left.set()
             self._watcher.join()
             self._descendants.stop_marking()
-            _signals.release_sigterm()
 
     def begin_job(self, message: Delivery, worker: OwnedWorker, times: _jobs.OwnTimes, runner: object) -> None:
         """Watch a job. The timer is set before the handler begins, which may hold the GIL."""

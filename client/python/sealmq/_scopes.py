@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import sys
-import threading
-import weakref
 from collections.abc import Iterator
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, contextmanager, nullcontext, suppress
 from typing import Any
@@ -18,37 +16,21 @@ class MisuseError(TypeError):
 
 
 class FlaskScope:
-    """Gives each job a new application context, if jobs could otherwise share the one in which `work` was called.
+    """Gives each job a new application context, if `work` was called in one.
 
-    Flask-SQLAlchemy has one session for each context, so the rollback of one job would undo the work of another.
+    Flask-SQLAlchemy has one session for each context. In a shared one, the rollback of one job would undo the work of
+    another, and a job would commit what a failed one has left.
     """
 
-    _running: weakref.WeakSet[FlaskScope] = weakref.WeakSet()
-    _lock = threading.Lock()
-
-    def __init__(self, concurrency: int) -> None:
+    def __init__(self) -> None:
         flask: Any = sys.modules.get("flask")
-        self._can_overlap = False
-        if not (hasattr(flask, "has_app_context") and flask.has_app_context()):
-            return
-        self._app = flask.current_app._get_current_object()
-        self._callers_g = flask.g._get_current_object()
-        self._entries = dict(vars(self._callers_g))
-        self._can_overlap = concurrency > 1
-        with self._lock:
-            for other in self._running:
-                if other._callers_g is self._callers_g:
-                    self._can_overlap = other._can_overlap = True
-            self._running.add(self)
-
-    def close(self) -> None:
-        """Note that the worker has ended."""
-        if self in self._running:
-            with self._lock:
-                self._running.discard(self)
+        self._app: Any = None
+        if hasattr(flask, "has_app_context") and flask.has_app_context():
+            self._app = flask.current_app._get_current_object()
+            self._entries = dict(vars(flask.g._get_current_object()))
 
     def surround_job(self) -> AbstractContextManager[None]:
-        return self._push_context() if self._can_overlap else NO_SCOPE
+        return NO_SCOPE if self._app is None else self._push_context()
 
     @contextmanager
     def _push_context(self) -> Iterator[None]:

@@ -1,16 +1,13 @@
 """Turns SIGTERM and Ctrl-C into a graceful stop of the main thread's workers."""
 
-import logging
 import os
 import signal
 import sys
 import threading
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager, nullcontext, suppress
 from types import FrameType
 from typing import Any
-
-_log = logging.getLogger("sealmq")
 
 _DEFAULTS: dict[signal.Signals, Any] = {signal.SIGTERM: signal.SIG_DFL, signal.SIGINT: signal.default_int_handler}
 _USUAL_SWITCH_SECONDS = 0.005
@@ -18,13 +15,13 @@ _USUAL_SWITCH_SECONDS = 0.005
 # With asyncio, the main thread can have several workers.
 _stops: set[Callable[[], object]] = set()
 _was_interrupted = False
-_has_warned = False
 
 
 class _Claim:
     """SIGTERM stops the workers in place of an earlier handler, which gets the signal afterwards."""
 
     def __init__(self) -> None:
+        self.holders = 1
         self.is_owed = False
         self.is_due = False
         self.is_paid = threading.Event()
@@ -34,7 +31,9 @@ class _Claim:
         self.is_owed = True
         if self.is_due:
             with suppress(BaseException):  # The process is exiting with an error, and SystemExit must not change that.
-                release_sigterm()
+                _release_sigterm()
+        elif not self.holders and callable(self.earlier):  # A later handler has put this one back, or calls it.
+            self.earlier(number, frame)
         else:
             _handle_signal(number, frame)
 
@@ -43,8 +42,11 @@ _claim: _Claim | None = None
 
 
 @contextmanager
-def stopping_at_signals(stop: Callable[[], object]) -> Iterator[None]:
-    """Call stop at a signal for which the application has no handler. After Ctrl-C, the last worker raises it."""
+def stopping_at_signals(stop: Callable[[], object], has_event: bool, is_owner: bool) -> Iterator[None]:
+    """Call stop at SIGTERM and Ctrl-C. After Ctrl-C, the last worker raises it.
+
+    Another handler of Ctrl-C stays in place. So does one of SIGTERM if the call has an event, which that can set.
+    """
     if threading.current_thread() is not threading.main_thread():
         yield
         return
@@ -52,8 +54,11 @@ def stopping_at_signals(stop: Callable[[], object]) -> Iterator[None]:
     for number, default in _DEFAULTS.items():
         if signal.getsignal(number) == default:
             signal.signal(number, _handle_signal)
+    # A signal that is ignored, or that a program around Python handles, has no callable handler.
+    takes_sigterm = is_owner or (not has_event and callable(signal.getsignal(signal.SIGTERM)))
     try:
-        yield
+        with _claiming_sigterm() if takes_sigterm else nullcontext():
+            yield
     finally:
         _stops.discard(stop)
         if not _stops:
@@ -63,29 +68,25 @@ def stopping_at_signals(stop: Callable[[], object]) -> Iterator[None]:
                 raise KeyboardInterrupt
 
 
-def warn_of_foreign_handler() -> None:
-    """Warn once if SIGTERM will not stop a worker of the main thread."""
-    global _has_warned
-    if _has_warned or threading.current_thread() is not threading.main_thread():
-        return
-    handler = signal.getsignal(signal.SIGTERM)
-    if handler not in (signal.SIG_DFL, signal.SIG_IGN, _handle_signal):
-        _has_warned = True
-        _log.warning(
-            "SIGTERM will not stop the worker gracefully, because %s handles it: "
-            "pass own_process=True to work, or an event as stop that the application sets",
-            getattr(handler, "__module__", None) or "other code",
-        )
-
-
-def claim_sigterm() -> None:
-    """Let SIGTERM stop the workers of `stopping_at_signals`, whatever handler it has."""
+@contextmanager
+def _claiming_sigterm() -> Iterator[None]:
+    """Let SIGTERM stop the workers, whatever handler it has. Calls that overlap share one claim."""
     global _claim
-    _claim = _Claim()
-    signal.signal(signal.SIGTERM, _claim.handle_signal)
+    if _claim is None:
+        _claim = _Claim()
+        signal.signal(signal.SIGTERM, _claim.handle_signal)
+    else:
+        _claim.holders += 1
+    claim = _claim
+    try:
+        yield
+    finally:
+        claim.holders -= 1
+        if not claim.holders:
+            _release_sigterm()
 
 
-def release_sigterm() -> None:
+def _release_sigterm() -> None:
     """Give SIGTERM back to its earlier handler, and call that if the signal has come."""
     claim = _drop_claim()
     if claim and claim.is_owed:
@@ -97,7 +98,7 @@ def release_sigterm() -> None:
 
 
 def pass_sigterm_on(within: float) -> None:
-    """Have the main thread call `release_sigterm`, and wait for that. This is for another thread."""
+    """Have the main thread call `_release_sigterm`, and wait for that. This is for another thread."""
     claim, main = _claim, threading.main_thread().ident
     if claim and claim.is_owed and main:
         claim.is_due = True

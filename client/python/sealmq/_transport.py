@@ -135,7 +135,7 @@ class Transport:
         try:
             return self._get_pool().urlopen(
                 call.method,
-                call.path,
+                self.endpoint.build_target(call),
                 upload.read_chunks() if upload else call.body,
                 headers,
                 retries=False,

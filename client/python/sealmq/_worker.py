@@ -28,7 +28,8 @@ from ._message import Message
 from ._models import Delivery, Document
 from ._owner import Owner
 from ._scopes import CacheScope, FlaskScope, Hook, MisuseError
-from ._signals import stopping_at_signals, warn_of_foreign_handler
+from ._sentry import SentryScope
+from ._signals import stopping_at_signals
 from ._tracing import Tracer
 from ._transport import Transport
 
@@ -70,9 +71,10 @@ def run_workers(workers: Sequence[Worker], stop: StopEvent | None, owner: Owner 
         for worker in workers:
             worker.stop()
 
-    if stop is None and owner is None:
-        warn_of_foreign_handler()
-    with stopping_at_signals(stop_all), owner.watching(workers) if owner else nullcontext():
+    with (
+        stopping_at_signals(stop_all, stop is not None, owner is not None),
+        owner.watching(workers) if owner else nullcontext(),
+    ):
         if stop is not None and stop.is_set():
             stop_all()
         try:
@@ -107,7 +109,7 @@ class Worker:
         self._tracer = tracer
         self._plan = plan
         self._context = contextvars.copy_context()
-        self.flask = FlaskScope(plan.concurrency)
+        self._flask = FlaskScope()
         self.caches = CacheScope()
         self._judge = _jobs.Judge()
         self._jobs: queue.SimpleQueue[tuple[_Stream, Message] | None] = queue.SimpleQueue()
@@ -314,22 +316,27 @@ class Worker:
 
     def _run_job(self, message: Message) -> Document:
         _jobs.set_deadlines(message, self._plan)
+        sentry = SentryScope()
+        with sentry.surround_job():
+            try:
+                self._call_handler(message)
+            except BaseException as error:
+                if isinstance(error, _jobs.ENDS_WORKER):
+                    self._end_with(error)
+                return self._judge.judge(message, error, sentry)
+            return self._judge.judge(message, None, sentry)
+
+    def _call_handler(self, message: Message) -> None:
         around = self._plan.around
-        try:
-            with (
-                self._tracer.trace_handler(self._plan.mailbox, message),
-                self.flask.surround_job(),
-                self.caches.surround_job(),
-                Hook(around(message)) if around else nullcontext(),
-                self._judge.fork_exit,
-            ):
-                if inspect.isawaitable(self._plan.handler(message)):  # Its work has not begun.
-                    raise MisuseError("the handler is async: use sealmq.aio.connect")
-        except BaseException as error:
-            if isinstance(error, _jobs.ENDS_WORKER):
-                self._end_with(error)
-            return self._judge.judge(message, error)
-        return self._judge.judge(message, None)
+        with (
+            self._tracer.trace_handler(self._plan.mailbox, message),
+            self._flask.surround_job(),
+            self.caches.surround_job(),
+            Hook(around(message)) if around else nullcontext(),
+            self._judge.fork_exit,
+        ):
+            if inspect.isawaitable(self._plan.handler(message)):  # Its work has not begun.
+                raise MisuseError("the handler is async: use sealmq.aio.connect")
 
     def _end_with(self, error: BaseException) -> None:
         if self.raised is None:

@@ -147,7 +147,7 @@ class Driver:
             elif r.get("reason") and m.attempt == 1:
                 raise RuntimeError(r["reason"])
 
-        self.mq.work(r["mailbox"], handle, stop=stop, time_limit=time_limit)
+        self.mq.work(r["mailbox"], handle, stop=stop, time_limit=time_limit, own_process=False)
         return found
 
     def ack(self, r):

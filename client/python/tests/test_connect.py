@@ -251,6 +251,20 @@ def test_a_worker_leaves_a_stream_whose_heartbeats_have_stopped(connect, monkeyp
     assert len(requests) == 2
 
 
+@pytest.mark.parametrize(("timeout", "query"), [(None, b""), (120, b"?timeout=120000ms"), (3600, b"?timeout=600000ms")])
+def test_a_sidecar_at_a_url_learns_the_timeout_that_the_caller_has_given(connect, timeout, query):
+    targets = []
+
+    def serve(connection):
+        targets.append(connection.recv(65536).split()[1])
+
+    with serving(serve) as url, connect(url=url, token=TOKEN, timeout=timeout) as mq:
+        for call in (lambda: mq.send("box", b""), lambda: mq.request("box", b"", reply_to="replies")):
+            with pytest.raises(sealmq.UnavailableError):
+                call()
+    assert targets == [b"/v1/mailboxes/box/messages" + query, b"/v1/mailboxes/box/request" + query]
+
+
 @pytest.mark.parametrize("wrap", [bytes, io.BytesIO])
 def test_a_silent_sidecar_does_not_hang_a_call(connect, box, wrap):
     with socket.create_server(("127.0.0.1", 0)) as silent:

@@ -86,8 +86,8 @@ def app():
     return made
 
 
-@pytest.mark.parametrize("overlap", ["concurrency", "mailboxes"])
-def test_jobs_that_can_overlap_have_their_own_flask_contexts(drain, owner, box, app, overlap):
+@pytest.mark.parametrize("concurrency", [1, 4])
+def test_each_job_has_its_own_flask_context(drain, owner, box, app, concurrency):
     owner.ensure_mailbox(box, failures=1)
     owner.send_batch(box, ["inherits", "own", "fails", "unclosable"])
     seen = []
@@ -102,26 +102,11 @@ def test_jobs_that_can_overlap_have_their_own_flask_contexts(drain, owner, box, 
 
     with app.app_context():
         flask.g.db = "caller's"
-        if overlap == "concurrency":
-            drain({box: handle}, concurrency=4)
-        else:
-            drain({box: handle, owner.ensure_mailbox(box + ".second").name: handle})
+        drain({box: handle}, concurrency=concurrency)
         assert (flask.g.db, seen) == ("caller's", [(app.name, "caller's", False)] * 4)
         closed = {(None, "NoneType"), ("own", "NoneType"), ("fails", "ValueError"), ("unclosable", "NoneType")}
         assert set(app.closed) == closed
     assert list_last_errors(owner, box) == {"fails": "ValueError", "unclosable": "OSError: cannot commit"}
-
-
-def test_one_handler_keeps_the_callers_flask_context(drain, owner, box, app):
-    def handle(m):
-        flask.g.count += 1
-
-    with app.app_context():
-        flask.g.count = 0
-        for _ in range(2):  # A worker that has ended overlaps with no other.
-            owner.send_batch(box, [b""] * 2)
-            drain({box: handle})
-        assert (flask.g.count, app.closed) == (4, [])
 
 
 def test_the_package_does_not_import_flask(programs):

@@ -1,5 +1,6 @@
 """Workers that own their process. test/frameworks/test_hangs.py runs them under a supervisor."""
 
+import asyncio
 import os
 import re
 import shutil
@@ -14,26 +15,27 @@ import pytest
 from helpers import PATIENCE, eventually, is_empty, working
 
 import sealmq
+import sealmq.aio
 
 # A program defines `handle`, and calls `work`. Its asyncio form runs the handler in a thread.
 CLIENTS = {
     "blocking": """
         from threading import Event
-        def work(mailboxes={BOX: {}}, own_process=True, **options):
+        def work(mailboxes={BOX: {}}, **options):
             with sealmq.connect() as mq:
                 handlers = {name: sealmq.Handler(handle, **own) for name, own in mailboxes.items()}
-                mq.work_all(handlers, own_process=own_process, **options)
+                mq.work_all(handlers, **options)
         """,
     "asyncio": """
         import sealmq.aio
         from asyncio import Event
         def handle_in_thread(m):
             return asyncio.to_thread(handle, m)
-        def work(mailboxes={BOX: {}}, own_process=True, **options):
+        def work(mailboxes={BOX: {}}, **options):
             async def main():
                 async with sealmq.aio.connect() as mq:
                     handlers = {name: sealmq.Handler(handle_in_thread, **own) for name, own in mailboxes.items()}
-                    await mq.work_all(handlers, own_process=own_process, **options)
+                    await mq.work_all(handlers, **options)
             asyncio.run(main())
         """,
 }
@@ -148,7 +150,7 @@ def test_the_first_process_of_a_container_gets_its_verdict_out(programs, owner, 
         pytest.skip("this machine allows no PID namespace")
     owner.ensure_mailbox(box, failures=1)
     owner.send(box, b"")
-    programs.write("sealmq.connect().work(BOX, lambda m: time.sleep(600), time_limit=0.5, own_process=True)")
+    programs.write("sealmq.connect().work(BOX, lambda m: time.sleep(600), time_limit=0.5)")
 
     def run(*flags):
         command = [*unshare, *flags, sys.executable, "app.py"]
@@ -158,7 +160,7 @@ def test_the_first_process_of_a_container_gets_its_verdict_out(programs, owner, 
         options = {"cwd": programs.directory, "env": variables, "timeout": PATIENCE}
         return subprocess.run(command, capture_output=True, text=True, **options)
 
-    assert "own_process needs /proc" in run().stderr
+    assert "needs /proc" in run().stderr
     assert run("--mount-proc").returncode == 1
     assert ["time limit of 0.5s" in m.last_error for m in owner.dead_letters(box)] == [True]
 
@@ -205,7 +207,7 @@ def test_a_blocked_event_loop_fails_no_job_and_leaves_no_child(programs, owner, 
             if m.text() == "blocks":
                 subprocess.run("echo $$; exec sleep 600", shell=True)
             await asyncio.sleep(600)
-        asyncio.run(sealmq.aio.connect().work(BOX, handle, time_limit=3, grace=0, concurrency=2, own_process=True))
+        asyncio.run(sealmq.aio.connect().work(BOX, handle, time_limit=3, grace=0, concurrency=2))
         """
     )
     child = int(program.read())
@@ -227,9 +229,10 @@ def handle(m):
 """
 
 
-def test_sigterm_reaches_a_library_after_a_graceful_stop(start, programs, owner, box):
+@pytest.mark.parametrize("options", ["", "time_limit=600", "stop=Event(), own_process=True"])
+def test_sigterm_reaches_a_library_after_a_graceful_stop(start, programs, owner, box, options):
     owner.send(box, b"")
-    program = start(LIBRARY + "work()")
+    program = start(LIBRARY + f"work({options})")
     assert program.read() == "started"
     program.terminate()
     assert owner.receive(box, wait=1) == []
@@ -240,30 +243,52 @@ def test_sigterm_reaches_a_library_after_a_graceful_stop(start, programs, owner,
 
 def test_a_job_that_outlasts_a_stop_ends_the_process_without_a_failure(start, owner, box):
     owner.send(box, b"")
-    program = start(LIBRARY + "work(grace=0.5, lease=3600)")
+    program = start(LIBRARY + "work(time_limit=600, grace=0.5, lease=3600)")
     assert program.read() == "started"
     program.terminate()
     assert (program.read(), program.wait(PATIENCE)) == ("flushed", -signal.SIGTERM)
     assert list_states(owner, box) == [("delayed", 0)]
 
 
-@pytest.mark.parametrize("stop", ["None", "Event()"])
-def test_another_worker_warns_once_of_a_foreign_handler(start, programs, stop):
+def test_a_worker_with_an_event_leaves_sigterm_to_the_application(start, programs, owner, box):
+    owner.send(box, b"")
+    program = start(LIBRARY + "signal.signal(signal.SIGTERM, lambda *_: say('own'))\nwork(stop=Event())")
+    assert program.read() == "started"
+    program.terminate()
+    assert program.read() == "own"
+
+
+def test_calls_that_overlap_pass_sigterm_on_after_the_last(programs, owner, box):
+    owner.send(box, b"")
+    source = f"""
+        import sealmq.aio
+        async def main():
+            async with sealmq.aio.connect() as mq:
+                idle = mq.work({owner.ensure_mailbox(box + ".idle").name!r}, print)
+                await asyncio.gather(idle, mq.work(BOX, lambda m: asyncio.to_thread(handle, m)))
+        asyncio.run(main())
+        """
+    program = programs.start(PRELUDE + LIBRARY + textwrap.dedent(source))
+    assert program.read() == "started"
+    program.terminate()
+    assert owner.receive(box, wait=1) == []
+    (programs.directory / "go_on").touch()
+    assert (program.read(), program.read(), program.wait(PATIENCE)) == ("finished", "flushed", -signal.SIGTERM)
+    assert is_empty(owner, box)
+
+
+def test_the_log_explains_a_refusal_but_names_no_mailbox(start, programs):
     program = start(
-        LIBRARY
-        + textwrap.dedent(
-            f"""
-            import contextlib
-            for _ in range(2):
-                with contextlib.suppress(sealmq.NotFoundError):
-                    work({{BOX + ".missing": {{}}}}, own_process=False, stop={stop})
-            """
-        )
+        """
+        import contextlib
+        for options in ({}, {"time_limit": 600, "stop": Event()}):
+            with contextlib.suppress(sealmq.NotFoundError, sealmq.ConfigError):
+                work({BOX + ".missing": {}}, **options)
+        """
     )
     assert program.wait(PATIENCE) == 0
-    errors = read_errors(programs)
-    assert errors.count("SIGTERM will not stop the worker") == int(stop == "None")
-    assert errors.count("an error ends a worker: not_found") == 2 and "missing" not in errors
+    first, second = read_errors(programs).splitlines()
+    assert first.endswith("an error ends a worker: not_found") and "own_process=False" in second
 
 
 def test_a_normal_return_leaves_no_timer_and_no_handler(start, owner, box):
@@ -289,7 +314,7 @@ def test_a_fork_of_an_owner_is_an_ordinary_process(programs, owner, box):
         def work_in_fork():
             print(signal.getsignal(signal.SIGTERM) == signal.SIG_DFL)
             mq.send(BOX + ".second", b"")
-            mq.work(BOX + ".second", lambda m: time.sleep(600), time_limit=0.5, own_process=True)
+            mq.work(BOX + ".second", lambda m: time.sleep(600), time_limit=0.5)
         def handle(m):
             fork = multiprocessing.get_context("fork").Process(target=work_in_fork)
             fork.start()
@@ -316,6 +341,86 @@ def test_an_owner_that_cannot_keep_its_promises_is_refused(billing, owner, box, 
     with monkeypatch.context() as patch, pytest.raises(sealmq.ConfigError, match="Windows"):
         patch.setattr(sys, "platform", "win32")
         owner.work(box, print, own_process=True)
+
+
+def test_a_time_limit_under_pytest_needs_a_choice(owner, billing_file, box):
+    async def work():
+        async with sealmq.aio.connect(billing_file) as mq:
+            await mq.work_all({box + ".missing": sealmq.Handler(print, time_limit=600)})
+
+    for call in (lambda: owner.work(box + ".missing", print, time_limit=600), lambda: asyncio.run(work())):
+        with pytest.raises(sealmq.ConfigError, match="pytest.*own_process=False"):
+            call()
+    for options in ({"time_limit": 0}, {"time_limit": 600, "own_process": False}):
+        with pytest.raises(sealmq.NotFoundError):
+            owner.work(box + ".missing", print, **options)
+
+
+# The mailbox is missing, so a call that is admitted ends with not_found.
+TRY_WORK = """
+import sealmq.aio, threading
+def report(error):
+    os.write(1, f"{error.code} {'own_process=False' in error.hint}\\n".encode())
+def try_work():
+    try:
+        sealmq.connect().work(BOX + ".missing", print, time_limit=600)
+    except sealmq.SealMQError as error:
+        report(error)
+async def try_async_work():
+    try:
+        await sealmq.aio.connect().work(BOX + ".missing", print, time_limit=600)
+    except sealmq.SealMQError as error:
+        report(error)
+async def app(scope, receive, send):
+    await receive()
+    await try_async_work()
+"""
+COMPANY = {
+    "only imports": "import aiohttp.web, flask, gunicorn.arbiter, pytest, uvicorn; try_work()",
+    "thread": "threading.Thread(target=try_work).start()",
+    "Windows": "mq = sealmq.connect(); sealmq.connect = lambda: mq; sys.platform = 'win32'; try_work()",
+    "another call": """
+        mq = sealmq.connect()
+        mq.send(BOX, b"")
+        working = threading.Event()
+        threading.Thread(target=mq.work, args=(BOX, lambda m: working.set()), daemon=True).start()
+        working.wait()
+        try_work()
+        """,
+    "uvicorn": "import uvicorn; uvicorn.run(app, uds='socket', lifespan='on')",
+    "uvicorn as a task": """
+        import uvicorn
+        async def serve():
+            await uvicorn.Server(uvicorn.Config(print, uds="socket", lifespan="off")).serve()
+        async def main():
+            await asyncio.gather(serve(), try_async_work())
+        asyncio.run(main())
+        """,
+    "gunicorn": """
+        from gunicorn.app.base import BaseApplication
+        class Server(BaseApplication):
+            def load_config(self):
+                self.cfg.set("bind", "unix:socket")
+            def load(self):
+                try_work()
+                return print
+        Server().run()
+        """,
+    "aiohttp": """
+        from aiohttp import web
+        async def main():
+            await (runner := web.AppRunner(web.Application())).setup()
+            await web.UnixSite(runner, "socket").start()
+            await try_async_work()
+        asyncio.run(main())
+        """,
+}
+
+
+@pytest.mark.parametrize("company", COMPANY)
+def test_a_time_limit_ends_no_process_that_has_other_work(programs, company):
+    program = programs.start(TRY_WORK + textwrap.dedent(COMPANY[company]))
+    assert program.read() == ("not_found False" if company == "only imports" else "config True")
 
 
 def test_no_other_worker_starts_beside_an_owner(owner, box):

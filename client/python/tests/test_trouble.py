@@ -135,7 +135,8 @@ def test_a_broken_fork_kills_no_good_job(programs, owner, box):
 
 def test_a_job_that_was_never_written_does_not_fail_by_the_time_limit(programs, owner, box):
     owner.ensure_mailbox(box, failures=1)
-    program = programs.start("sealmq.connect().work(BOX, lambda m: print('ok'), concurrency=4, time_limit=2, grace=0)")
+    options = "concurrency=4, time_limit=2, grace=0, own_process=False"
+    program = programs.start(f"sealmq.connect().work(BOX, lambda m: print('ok'), {options})")
     owner.send(box, b"")
     assert program.read() == "ok"
     eventually(lambda: is_empty(owner, box))

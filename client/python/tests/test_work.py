@@ -295,7 +295,8 @@ def test_results_after_the_time_limit(billing, box, caplog):
     def list_states():
         return [(m.message.text(), m.state) for m in billing.peek(box, states=["leased", "ready", "delayed", "dead"])]
 
-    with working(billing, box, either(billing, handle, handle_async), time_limit=0.5, grace=60, concurrency=4):
+    options = {"time_limit": 0.5, "grace": 60, "concurrency": 4, "own_process": False}
+    with working(billing, box, either(billing, handle, handle_async), **options):
         eventually(lambda: list_states() == [("fails", "dead"), ("later", "delayed"), ("never", "dead")])
     failed, final = (m.last_error for m in billing.dead_letters(box))
     assert failed.endswith("time limit of 500ms: ValueError: gave up") and final == "invalid"
@@ -321,8 +322,9 @@ def test_a_handler_that_ignores_its_time_limit_ends_the_worker(billing, box, cap
     billing.ensure_mailbox(box, failures=1)
     billing.send(box, b"")
     go_on = threading.Event()
+    handle = ignoring_cancellation(billing, threading.Event(), go_on)
     with pytest.raises(sealmq.SealMQError) as caught:
-        billing.work(box, ignoring_cancellation(billing, threading.Event(), go_on), time_limit=0.5, grace=0)
+        billing.work(box, handle, time_limit=0.5, grace=0, own_process=False)
     go_on.set()
     assert (caught.value.code, caught.value.retryable) == ("timeout", False)
     assert [r.levelname for r in caplog.records if r.name == "sealmq"] == ["ERROR"]  # It has not connected again.
@@ -336,7 +338,7 @@ def test_the_time_limit_outlasts_the_sidecar(connect, billing_file, box, monkeyp
         mq.send(box, b"")
         handle = ignoring_cancellation(mq, started, go_on)
         with ThreadPoolExecutor(1) as pool:
-            running = pool.submit(mq.work, box, handle, time_limit=2, grace=0, lease=3600)
+            running = pool.submit(mq.work, box, handle, time_limit=2, grace=0, lease=3600, own_process=False)
             try:
                 assert started.wait(PATIENCE)
                 kill_sidecar(run)

@@ -57,7 +57,7 @@ def main(mailbox: str) -> None:
             pool: ConnectionPool = ConnectionPool(os.environ["DATABASE_URL"], kwargs=settings, min_size=3, open=True)
             handle = partial(observe_handler, partial(bill_order, pool))
         limit, grace = float(os.environ["LIMIT_SECONDS"]), float(os.environ["GRACE_SECONDS"])
-        mq.work(mailbox, handle, concurrency=3, time_limit=limit, grace=grace, own_process=True)
+        mq.work(mailbox, handle, concurrency=3, time_limit=limit, grace=grace)
 
 
 main(sys.argv[1])

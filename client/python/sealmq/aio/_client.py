@@ -10,6 +10,7 @@ from datetime import datetime
 from typing import TYPE_CHECKING, NoReturn
 
 from .. import _calls, _client, _jobs
+from .._admission import admitting_call
 from .._clock import read_clock
 from .._endpoint import choose_endpoint
 from .._errors import SealMQError, make_closed_error
@@ -30,7 +31,7 @@ from .._options import (
     to_bytes,
     to_seconds,
 )
-from .._owner import BACKSTOP_AFTER, Owner, admitting_call
+from .._owner import Owner
 from .._settings import MailboxSettings
 from .._tracing import make_tracer
 from .._upload import Stream, Upload
@@ -162,7 +163,7 @@ class Client:
         handler: Callable[[Message], Awaitable[object]],
         *,
         stop: asyncio.Event | None = None,
-        own_process: bool = False,
+        own_process: bool | None = None,
         **options: Unpack[WorkOptions],
     ) -> None:
         """Run a task with the handler for each message. Cancelling the call stops the worker gracefully too.
@@ -171,7 +172,7 @@ class Client:
         result counts as in `sealmq.Client.work`. The worker also stops when the event `stop` is set.
 
         Args:
-            own_process: As in `sealmq.Client.work`. Without it, a thread that a cancelled handler has awaited goes on.
+            own_process: As in `sealmq.Client.work`. With False, a thread that a cancelled handler has awaited goes on.
         """
         await self.work_all({mailbox: handler}, stop=stop, own_process=own_process, **options)
 
@@ -180,12 +181,12 @@ class Client:
         handlers: Mapping[str, Callable[[Message], Awaitable[object]] | Handler],
         *,
         stop: asyncio.Event | None = None,
-        own_process: bool = False,
+        own_process: bool | None = None,
         **options: Unpack[WorkOptions],
     ) -> None:
-        with _jobs.reporting_ending(), admitting_call(own_process):
-            plans = _jobs.plan_all(handlers, options, BACKSTOP_AFTER if own_process else None)
-            await self._run_workers(plans, stop, Owner(self._transport.endpoint, plans) if own_process else None)
+        admitting = admitting_call(self._transport.endpoint, handlers, options, own_process, stop is not None)
+        with _jobs.reporting_ending(), admitting as (plans, owner):
+            await self._run_workers(plans, stop, owner)
 
     async def _run_workers(self, plans: list[_jobs.WorkPlan], stop: asyncio.Event | None, owner: Owner | None) -> None:
         if stop is not None and not inspect.iscoroutinefunction(stop.wait):
@@ -198,7 +199,6 @@ class Client:
             await run_workers(workers, stop, owner)
         finally:
             for worker in workers:
-                worker.flask.close()
                 worker.caches.close()
                 del self._workers[worker]
 

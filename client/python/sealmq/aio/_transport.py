@@ -162,7 +162,7 @@ class Transport:
         total = limit if call.timeout is not None and not upload else None  # It also limits the writing of the body.
         answering = session.request(
             call.method,
-            URL(self.endpoint.url + call.path, encoded=True),
+            URL(self.endpoint.url + self.endpoint.build_target(call), encoded=True),
             data=body,
             headers=headers,
             allow_redirects=False,

@@ -24,7 +24,8 @@ from .._forks import keep_from_forks
 from .._models import Delivery, Document
 from .._owner import Owner
 from .._scopes import CacheScope, FlaskScope, Hook
-from .._signals import stopping_at_signals, warn_of_foreign_handler
+from .._sentry import SentryScope
+from .._signals import stopping_at_signals
 from .._tracing import Tracer
 from ._message import Message
 from ._shield import shield_from_anyio
@@ -87,8 +88,6 @@ class _SocketNumber:
 
 async def run_workers(workers: Sequence[Worker], stop: asyncio.Event | None, owner: Owner | None) -> None:
     """Work until a stop or the end of one worker, and raise what has ended the first."""
-    if stop is None and owner is None:
-        warn_of_foreign_handler()
     loop = asyncio.get_running_loop()
     signalled = asyncio.Event()
     errors: list[BaseException] = []
@@ -97,7 +96,7 @@ async def run_workers(workers: Sequence[Worker], stop: asyncio.Event | None, own
     reasons = [asyncio.ensure_future(event.wait()) for event in events if event]
     try:
         with (
-            stopping_at_signals(lambda: loop.call_soon_threadsafe(signalled.set)),
+            stopping_at_signals(lambda: loop.call_soon_threadsafe(signalled.set), stop is not None, owner is not None),
             owner.watching(workers) if owner else nullcontext(),
         ):
             try:
@@ -128,7 +127,7 @@ class Worker:
         self._transport = transport
         self._tracer = tracer
         self._plan = plan
-        self.flask = FlaskScope(plan.concurrency)
+        self._flask = FlaskScope()
         self.caches = CacheScope()
         self._judge = _jobs.Judge()
         self._places = asyncio.Semaphore(plan.concurrency)  # The jobs of a broken stream may still have some.
@@ -311,7 +310,9 @@ class Worker:
         try:
             async with self._places:
                 if not message.cancelled:
-                    result = await self._call_handler(message)
+                    sentry = SentryScope()
+                    with sentry.surround_job():
+                        result = await self._call_handler(message, sentry)
                     may_report = not self._owner or self._owner.end_job(message, result)
         finally:
             del stream.running[message.handle]
@@ -319,7 +320,7 @@ class Worker:
                 stream.results.append(result)
             stream.has_news.set()
 
-    async def _call_handler(self, message: Message) -> Document:
+    async def _call_handler(self, message: Message, sentry: SentryScope) -> Document:
         task = asyncio.current_task()
         assert task
         self._handling[message] = task
@@ -329,7 +330,7 @@ class Worker:
         try:
             with (
                 self._tracer.trace_handler(self._plan.mailbox, message),
-                self.flask.surround_job(),
+                self._flask.surround_job(),
                 self.caches.surround_job(),
             ):
                 if self._plan.around:
@@ -343,10 +344,10 @@ class Worker:
                 message._cancelled = True
             elif isinstance(error, _jobs.ENDS_WORKER):
                 self._end_with(error)
-            return self._judge.judge(message, error)
+            return self._judge.judge(message, error, sentry)
         finally:
             del self._handling[message]
-        return self._judge.judge(message, None)
+        return self._judge.judge(message, None, sentry)
 
     async def _await_handler(self, message: Message) -> None:
         """Call the handler. A coroutine that an async handler returns has not begun, so it is part of the job."""

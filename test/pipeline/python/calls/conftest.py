@@ -88,7 +88,7 @@ class Site:
     async def receive(self, mailbox=None):
         return (await settle(self.mq.receive(mailbox or await self.fill_mailbox(), wait=60)))[0]
 
-    async def deliver(self, handler, mailbox=None, **options):
+    async def deliver(self, handler, mailbox=None, own_process=False, **options):
         """Let a worker handle a message, and return its fate and the handler's error."""
         mailbox, errors = mailbox or await self.fill_mailbox(), [None]
         stop = asyncio.Event() if self.is_async else threading.Event()
@@ -103,7 +103,7 @@ class Site:
                 stop.set()
 
         fitting = handle if self.is_async else lambda message: finish(handle(message))
-        await settle(self.mq.work(mailbox, fitting, stop=stop, **options))
+        await settle(self.mq.work(mailbox, fitting, stop=stop, own_process=own_process, **options))
         state = await settle(self.mq.show_mailbox(mailbox))
         fates = {"failed": state.dead, "postponed": state.delayed, "returned": state.ready + state.leased}
         return next((fate for fate, count in fates.items() if count), "acknowledged"), errors[-1]
