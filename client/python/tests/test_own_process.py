@@ -281,6 +281,7 @@ def test_the_log_explains_a_refusal_but_names_no_mailbox(start, programs):
     program = start(
         """
         import contextlib
+        handle = print
         for options in ({}, {"time_limit": 600, "stop": Event()}):
             with contextlib.suppress(sealmq.NotFoundError, sealmq.ConfigError):
                 work({BOX + ".missing": {}}, **options)
@@ -391,7 +392,7 @@ COMPANY = {
     "uvicorn as a task": """
         import uvicorn
         async def serve():
-            await uvicorn.Server(uvicorn.Config(print, uds="socket", lifespan="off")).serve()
+            await uvicorn.Server(uvicorn.Config(app, uds="socket", lifespan="off")).serve()
         async def main():
             await asyncio.gather(serve(), try_async_work())
         asyncio.run(main())
