@@ -1,5 +1,6 @@
 // Shares and stops of `work`, against one real node. Handlers wait for the test, so nothing rests on their speed.
 import assert from 'node:assert/strict'
+import { AsyncLocalStorage } from 'node:async_hooks'
 import { once } from 'node:events'
 import { after, test } from 'node:test'
 import { ranOut } from '../dist/client/error.js'
@@ -40,6 +41,28 @@ function start(client, box, options, isQuick = () => false) {
 }
 
 const attempts = async (box) => (await bob.receive(box, { max: 1000 })).map((m) => m.attempt)
+
+test('each job and its failure have their own scope of Sentry', async (t) => {
+  // This is the state that Sentry.init leaves, as of version 11.
+  const scopes = new AsyncLocalStorage()
+  globalThis.__SENTRY__ = { version: '1', 1: { acs: { withIsolationScope: (run) => scopes.run({}, run) } } }
+  const [shared, reports] = [{}, []]
+  const scope = () => scopes.getStore() ?? shared
+  const report = () => reports.push(scope().user)
+  bob.on('failed', report)
+  t.after(() => {
+    delete globalThis.__SENTRY__
+    bob.off('failed', report)
+  })
+  const worker = start(bob, await mailbox(3), { concurrency: 3 }, (m) => {
+    scope().user = m.text()
+  })
+  await worker.begun(3)
+  for (const job of worker.jobs) job.reject(new Error('broken'))
+  await until(() => reports.length >= 3)
+  await worker.finish()
+  assert.deepEqual(reports.slice(0, 3).sort(), ['0', '1', '2'])
+})
 
 test('busy workers leave the rest in the mailbox, unless they have a credit', async () => {
   const box = await mailbox(40)

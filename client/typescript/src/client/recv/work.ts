@@ -5,6 +5,7 @@ import type { Held } from './held.js'
 import type { Delivered } from './inbox.js'
 import { EXIT_ALLOWANCE, stillRunning, type TimeLimit } from './limit.js'
 import type { Message } from './message.js'
+import { inOwnSentryScope } from './sentry.js'
 import type { SubscribeOptions, Subscription } from './subscription.js'
 import type { TraceHandler } from './traced.js'
 
@@ -140,7 +141,8 @@ export async function work<T extends Settleable>(
   const take = async () => {
     for (let next; (next = await subscription.next());) {
       if (stopping.aborted) return next.held.release()
-      void handle(next)
+      const delivered = next
+      void inOwnSentryScope(() => handle(delivered))
       while (running.size >= subscription.workers) await finished.next()
     }
   }
