@@ -31,7 +31,8 @@ func (c *cluster) start(ctx context.Context) (err error) {
 	if _, err := c.healthy(ctx); err != nil {
 		return err
 	}
-	if err := c.addIdentity(ctx, "go", grant{"manage,send,stat", ">"}); err != nil {
+	grants := []grant{{"send,stat", ">"}, {"manage", "go.>"}, {"manage", "tasks.results"}}
+	if err := c.addIdentity(ctx, "go", grants...); err != nil {
 		return err
 	}
 	c.native, err = client.Connect(ctx, client.FromContext(c.ContextFile()).As("go"))
