@@ -44,6 +44,17 @@ func TestLongPollKeepsItsWaitInAnOutage(t *testing.T) {
 	})
 }
 
+func TestOutageFailsSendsAtOnceUnlessTheirOwnTimeoutsStay(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		s := w.sidecar("shop", failingFast, func(c *sidecar.Config) { c.OwnTimeoutsStay = true })
+		url := s.create("jobs")
+		w.cluster.Kill(w.cluster.Nodes()...)
+		time.Sleep(time.Minute)
+		wantTime(t, 0, time.Second, func() { s.fails("ServiceUnavailable", "SendMessage", with(url, "MessageBody", "a")) })
+		wantTime(t, 40*time.Second, 41*time.Second, func() { s.Do("POST", "/v1/mailboxes/jobs/messages?timeout=40s", nil) })
+	})
+}
+
 func TestLongPollEndsEmptyInAnOutage(t *testing.T) {
 	for name, changes := range map[string][]func(*sidecar.Config){"patient": nil, "failing fast": {failingFast}} {
 		t.Run(name, func(t *testing.T) {

@@ -174,10 +174,8 @@ def test_the_child_is_private(connect, billing_file, programs):
         assert stat.S_IMODE(directory.stat().st_mode) == 0o700
         assert [path.name for path in directory.iterdir() if path.is_file() and path.stat().st_size] == []
         ((_, command),) = find_sidecars(programs.runtime_dir).items()
-        assert (
-            command.split()[2:]
-            == f"--output json --timeout 30.000s sidecar --memory=1GiB --private {directory}".split()
-        )
+        flags = f"--memory=1GiB --outage-timeout=0.000s --private {directory}"
+        assert command.split()[2:] == f"--output json --timeout 30.000s sidecar {flags}".split()
         with socket.socket(socket.AF_UNIX) as stranger:
             stranger.connect(str(directory / "api.sock"))
             stranger.sendall(b"GET /v1/mailboxes HTTP/1.0\r\n\r\n")
