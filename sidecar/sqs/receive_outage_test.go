@@ -50,8 +50,12 @@ func TestOutageFailsSendsAtOnceUnlessTheirOwnTimeoutsStay(t *testing.T) {
 		url := s.create("jobs")
 		w.cluster.Kill(w.cluster.Nodes()...)
 		time.Sleep(time.Minute)
-		wantTime(t, 0, time.Second, func() { s.fails("ServiceUnavailable", "SendMessage", with(url, "MessageBody", "a")) })
-		wantTime(t, 40*time.Second, 41*time.Second, func() { s.Do("POST", "/v1/mailboxes/jobs/messages?timeout=40s", nil) })
+		wantTime(t, 0, time.Second, func() {
+			s.fails("ServiceUnavailable", "SendMessage", with(url, "MessageBody", "a"))
+		})
+		wantTime(t, 40*time.Second, 41*time.Second, func() {
+			s.Do("POST", "/v1/mailboxes/jobs/messages?timeout=40s", nil)
+		})
 	})
 }
 

@@ -38,7 +38,8 @@ func TestDefaultOutageTimeoutOfSeparateSidecarShortensNoGivenTimeout(t *testing.
 		"-- app":                            {10 * time.Second, false},
 		"--timeout 1m -- app":               {10 * time.Second, false},
 	} {
-		if got := parseConfig(t, line); got.OutageTimeout != want.outage || got.OwnTimeoutsStay != want.ownTimeoutsStay {
+		got := parseConfig(t, line)
+		if got.OutageTimeout != want.outage || got.OwnTimeoutsStay != want.ownTimeoutsStay {
 			t.Errorf("%q: got %v and %v, want %+v", line, got.OutageTimeout, got.OwnTimeoutsStay, want)
 		}
 	}
