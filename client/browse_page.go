@@ -137,7 +137,7 @@ func (p *browsePage) takeMessage(ctx context.Context, i int) (*StoredMessage, er
 // retained messages, which must not outlive their TTL.
 func (p *browsePage) readerOf(state MessageState) reader {
 	r := *p.reader
-	r.expired = !p.replay && state != StateRetained
+	r.expired, r.exact = !p.replay && state != StateRetained, true
 	return r
 }
 
@@ -186,6 +186,7 @@ func (p *browsePage) unseal(ctx context.Context, b *browsedMessage, it *wire.Bro
 		return no
 	}
 	m := &Message{ID: b.ID, Seq: b.Seq, Attempt: b.Attempts, Failures: b.Failures, StoredAt: b.StoredAt, c: r.c}
+	m.delays, m.counted = delaysOf(r.known), true
 	if no = r.unseal(m, b.session.opened, &item, r.c.now()); no != nil {
 		return no
 	}

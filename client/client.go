@@ -18,7 +18,6 @@ import (
 	"github.com/sealmq/sealmq/client/internal/names"
 	"github.com/sealmq/sealmq/client/internal/pace"
 	"github.com/sealmq/sealmq/client/internal/pinstore"
-	"github.com/sealmq/sealmq/client/internal/store"
 	"github.com/sealmq/sealmq/client/internal/transport"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/rig"
@@ -82,7 +81,7 @@ type Client struct {
 	opts           Options
 	log            *slog.Logger
 	transport      *transport.Transport
-	ctx            context.Context // ends with Close
+	ctx            context.Context // ends when Close begins
 	receiver       [16]byte        // the id under which Receive leases messages
 	accepted       *acceptedSessions
 	events         eventQueue
@@ -97,6 +96,7 @@ type Client struct {
 	renewer        *mailboxkeys.Renewer
 	keys           *mailboxkeys.Owner
 	abandoned      abandonedPulls
+	unsent         unsentMessages
 	directory      *names.Directory
 	self           identity.Holder
 	rig            *rig.Rig  // nil but with a cluster of package clienttest
@@ -133,7 +133,7 @@ func Connect(ctx context.Context, opts Options) (*Client, error) {
 	c := &Client{
 		opts: opts, log: opts.Logger, accepted: newAcceptedSessions(), rig: rigOf(&opts),
 		receiver: newID(), boxes: map[string]*mailbox{}, settlers: map[settleLane]*settler{},
-		suspects: suspects{isolating: make(chan struct{}, 1)},
+		suspects: suspects{isolating: make(chan struct{}, 1)}, unsent: unsentMessages{ended: make(chan struct{}, 1)},
 	}
 	c.directory = newDirectory(c)
 	c.initIdentity()
@@ -149,7 +149,7 @@ func Connect(ctx context.Context, opts Options) (*Client, error) {
 		NewPacker: newParcels, OnEvent: c.emitTransport, Log: c.log, Rig: c.rig,
 		BeforeJoining: opts.Pins.store.NoteArrival, AnyNodeVersion: opts.AnyNodeVersion,
 	})
-	c.ctx, c.link = c.transport.Context(), transport.NewLink(c.transport, c.forgetErased)
+	c.ctx, c.link = c.transport.Calls(), transport.NewLink(c.transport, c.forgetErased)
 	c.initKeys()
 	if err := c.transport.Start(ctx, opts.OnEvent != nil); err != nil {
 		c.Close()
@@ -205,22 +205,6 @@ func (c *Client) callSlot(ctx context.Context, slot uint16, m, reply wire.Messag
 // error, or nil, unchanged.
 func (c *Client) explainDenial(mailbox string, action wire.Actions, err error) error {
 	return c.transportOrNil().LacksOn(mailbox, action, err)
-}
-
-// Close closes the client and cancels all calls in progress. A message whose send has not completed may or may not be
-// stored, so call [Sender.Flush] first. After a cancelled [Client.Receive], Close takes up to a second to return the
-// messages that were on their way.
-func (c *Client) Close() error {
-	if c.isZero() {
-		return nil
-	}
-	c.abandoned.awaitReleases()
-	c.transport.Close()
-	c.events.close()
-	if err := c.opts.Pins.store.Sync(); err != nil && !store.IsLocked(err) { // Appended pins are not lost.
-		return errs.New(CodeConfig, err, "cannot write the pins")
-	}
-	return nil
 }
 
 // Principal returns the name in the client's TLS certificate. Nodes authenticate and authorize the client by this name.

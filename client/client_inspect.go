@@ -106,8 +106,8 @@ func (c *Client) fetchDeadPage(ctx context.Context, mailbox string, after uint64
 // Requeued is the result of [Client.Requeue].
 type Requeued struct {
 	Messages int // number of dead letters that are ready for delivery again
-	// Expired counts the requeued messages whose TTL has already passed. The expiry time is sealed by the sender and
-	// cannot change, so only receivers with the [Expired] option accept these messages.
+	// Expired counts the requeued messages that only receivers with the [Expired] option accept. It is the nodes'
+	// estimate.
 	Expired int
 }
 

@@ -380,7 +380,8 @@ func (h Handles) Ack(ctx context.Context) []error {
 	return h.settleTraced(ctx, OperationAck, verdict{kind: verdictAck})
 }
 
-// Nack returns each message for redelivery, like [Message.Nack].
+// Nack returns each message for redelivery, like [Message.Nack]. With [Fail] and no [Delay], it first asks the cluster
+// for the mailbox's backoff and the failures of each message. A message that it cannot read gets the first backoff.
 func (h Handles) Nack(ctx context.Context, opts ...NackOption) []error {
 	v := nackOf(wire.NackRetry, opts)
 	if v.cause != nil {
@@ -416,6 +417,10 @@ func (c *Client) settleHandles(ctx context.Context, what verdict, handles []stri
 	v := newVerdictResults(len(handles))
 	// Another process may have heard of a restore before this one.
 	catchUp := sync.OnceValue(func() error { return c.retry(ctx, c.transport.Refresh) })
+	var backoffs map[Handle]time.Duration
+	if what.needsBackoff() {
+		backoffs = c.findBackoffs(ctx, handles)
+	}
 	for i, text := range handles {
 		h, err := ParseHandle(text)
 		if err == nil && h.Incarnation > c.Incarnation() {
@@ -428,7 +433,7 @@ func (c *Client) settleHandles(ctx context.Context, what verdict, handles []stri
 			v.setResult(i, errs.New(CodeLeaseLost, nil,
 				"the cluster was restored from a backup after the message was leased"))
 		default:
-			c.queueVerdict(settleKey{h.Mailbox, h.Lease, what},
+			c.queueVerdict(settleKey{h.Mailbox, h.Lease, what.withBackoff(backoffs[h])},
 				settleOp{seq: h.Seq, then: func(err error) { v.setResult(i, err) }})
 		}
 	}

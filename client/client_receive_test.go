@@ -271,7 +271,7 @@ func TestSettling(t *testing.T) {
 		want := []struct {
 			state, deliveries, failures int
 		}{
-			{stateAcked, 1, 0}, {stateReady, 1, 0}, {stateDelayed, 1, 0}, {stateReady, 1, 1}, {stateReady, 0, 0},
+			{stateAcked, 1, 0}, {stateReady, 1, 0}, {stateDelayed, 1, 0}, {stateDelayed, 1, 1}, {stateReady, 0, 0},
 			{stateLeased, 1, 0},
 		}
 		for i, w := range want {
@@ -418,9 +418,6 @@ func TestMessagesNotShown(t *testing.T) {
 			init[len(init)-1] ^= 1
 			b.sessions[x.item.Header.Session] = init
 		}, CodeInternal, stateReady},
-		{"long past its end", func(f *fakeCluster, _ *fakeBox, x *fakeMessage) {
-			x.item.Header.NotAfterMinutes, f.undying = 1, true
-		}, "expired", stateDelayed},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -438,6 +435,55 @@ func TestMessagesNotShown(t *testing.T) {
 			waitFor(t, func() bool { state, _, _ := f.state("box", 1); return state == tt.state })
 		})
 	}
+}
+
+// A node delivers a message again, as it does after a requeue.
+func TestOnlyALongLifeOpensLate(t *testing.T) {
+	for name, tt := range map[string]struct {
+		ttl, age time.Duration
+		opens    bool
+	}{
+		"the default, on day 16":      {0, 16 * day, true},
+		"the default, on day 27":      {0, 28*day - time.Hour, true},
+		"the default, on day 28":      {0, 28*day + time.Hour, false},
+		"the sender's 14 days":        {14 * day, 16 * day, true},
+		"the sender's shorter TTL":    {14*day - time.Hour, 14 * day, false},
+		"the sender's TTL of an hour": {time.Hour, 2 * time.Hour, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f := newSlowFake(t)
+				f.undying = true
+				alice, bob := pair(t, f)
+				var opts []SendOption
+				if tt.ttl > 0 {
+					opts = append(opts, TTL(tt.ttl))
+				}
+				surely(alice.Send(t.Context(), "box", []byte("late"), opts...))
+				time.Sleep(tt.age)
+				ms, err := bob.Receive(t.Context(), "box")
+				if tt.opens != (len(ms) == 1) || tt.opens == errs.Is(err, CodeExpired) {
+					t.Fatalf("%d messages, %v", len(ms), err)
+				}
+				synctest.Wait()
+				if _, attempts, _ := f.state("box", 1); !tt.opens && attempts != 0 {
+					t.Errorf("the refusal has counted %d attempts", attempts)
+				}
+			})
+		})
+	}
+}
+
+func TestRejectOfAnUnreadableHandleTakesTheFirstBackoff(t *testing.T) {
+	withPair(t, func(t *testing.T, f *fakeCluster, alice, bob *Client) {
+		mustSend(t, alice, "box", "x")
+		handle := receiveBody(t, bob, "x").Handle()
+		f.onRequest(func(r *fakeRequest) fault { return fault{mute: r.t == wire.TypeBrowse} })
+		succeeds(t, bob.Handles(handle).Nack(t.Context(), Fail(0))[0])
+		if delay := taken[*wire.Nack](f)[0].DelayMillis; delay < 750 || delay > 1000 {
+			t.Errorf("the delay is %d ms", delay)
+		}
+	})
 }
 
 // waitFor waits until done returns true, for things that another goroutine is about to do.

@@ -49,6 +49,8 @@ func (b *mailbox) sendAndWait(ctx context.Context, body []byte, opts []SendOptio
 		return p.sent, p.err
 	case <-ctx.Done():
 		return s.abandon(ctx, p)
+	case <-b.c.ctx.Done():
+		return s.abandon(b.c.ctx, p)
 	}
 }
 
@@ -57,7 +59,7 @@ func (b *mailbox) sendAndWait(ctx context.Context, body []byte, opts []SendOptio
 func (c *Client) Sender(mailbox string, opts ...SenderOption) *Sender {
 	box, err := c.mailbox(mailbox)
 	s := newSender(c, box, opts...)
-	s.err = err
+	s.err, s.isProgramsOwn = err, !c.isZero()
 	s.traced = err == nil && c.opts.Trace != nil
 	return s
 }
@@ -143,7 +145,7 @@ func (c *Client) fanOut(ctx context.Context, mailboxes []string, f *fanout) ([]F
 	if err := f.checkMessage(ctx, mailboxes); err != nil {
 		return f.failAll(mailboxes, err), err
 	}
-	ctx, stop := pace.WithDeadline(ctx)
+	ctx, stop := c.limitCall(ctx)
 	defer stop()
 	if err := f.begin(ctx); err != nil {
 		return f.failAll(mailboxes, err), err

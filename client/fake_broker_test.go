@@ -512,7 +512,7 @@ func connect(t testing.TB, o Options) *Client {
 	if err != nil {
 		t.Fatalf("connecting: %v", err)
 	}
-	t.Cleanup(func() { c.Close() })
+	t.Cleanup(func() { closeNow(c) })
 	return c
 }
 

@@ -44,7 +44,7 @@ type Message struct {
 	Correlation  []byte
 	TraceContext []byte    // the envelope's trace field, if the sender has set it; this client uses Headers
 	Headers      Headers   // nil if there are none
-	Expires      time.Time // the sealed expiry time, or earlier if the nodes report a shorter mailbox TTL
+	Expires      time.Time // the sealed expiry time, or the nodes' earlier one; it can have passed after a requeue
 
 	// The following fields are reported by the nodes, and the client cannot verify them.
 	Seq     uint64 // sequence number in the mailbox
@@ -90,8 +90,8 @@ type Message struct {
 	steps atomic.Pointer[sync.Map] // see step.completed
 }
 
-// RetryDelay returns how long the message would wait if its handler failed now. That is its mailbox's backoff with a
-// random jitter, so two calls may differ.
+// RetryDelay returns how long the message would wait if it failed now. That is its mailbox's backoff with a random
+// jitter, so two calls may differ.
 func (m *Message) RetryDelay() time.Duration { return m.delays.delayAfter(m.backoffCount()) }
 
 // backoffCount returns what the delay after a failure goes by: the failures with this one, or else the deliveries.
@@ -203,7 +203,8 @@ func (m *Message) Nack(ctx context.Context, opts ...NackOption) error {
 	if err := m.checkUsable(ctx); err != nil {
 		return err
 	}
-	return m.traceSettling(ctx, OperationNack, func() error { return m.nack(ctx, nackOf(wire.NackRetry, opts), nil) })
+	v := nackOf(wire.NackRetry, opts).withBackoff(m.RetryDelay())
+	return m.traceSettling(ctx, OperationNack, func() error { return m.nack(ctx, v, nil) })
 }
 
 // nack returns the message to its mailbox with the verdict v. cause, which may be nil, is sealed as its last error.

@@ -118,8 +118,9 @@ type Options struct {
 	// names, bodies or keys.
 	Logger *slog.Logger
 	// Quiet keeps the client from writing to standard error. If neither Logger nor OnEvent is set, workers otherwise
-	// report panics, failed messages and outages there, and senders a new owner. Each kind is printed at most once a
-	// minute, with its code or stack, but without a mailbox name, a panic value or the text of an error.
+	// report panics, failed messages and outages there, and senders a new owner and messages that were not stored. Each
+	// kind is printed at most once a minute, with its code or stack, but without a mailbox name, a panic value or the
+	// text of an error.
 	Quiet bool
 	// Name is the name and version of the program, such as "billing/1.4.2". "sealmq connection ls" shows it after the
 	// version of this package.

@@ -68,6 +68,8 @@ type Pending struct {
 	tag      [16]byte
 	extra    *sendOptions // options inside the seal, nil if there are none
 	copyOf   *recipient   // nil unless the message is a copy of a fan-out
+	failedIn *Sender      // the program's own sender, once the message has failed there
+	number   uint64       // its place among the calls of Send, from 1
 	then     func(Sent, error)
 	told     *Pending  // the next message in the sender's list of results
 	since    time.Time // when the first attempt was sent that may have stored it
@@ -91,19 +93,40 @@ func (p *Pending) Wait(ctx context.Context) (Sent, error) {
 		select {
 		case <-p.batch.doneChannel():
 		case <-ctx.Done():
-			return p.resultAtTimeout(ctx)
+			if sent, err := p.resultAtTimeout(ctx); err != nil {
+				return sent, err
+			}
 		}
 	}
+	p.noteReported()
 	return p.sent, p.err
 }
 
-// resultAtTimeout returns what Wait says when ctx ends before the message has its result.
+// noteReported notes that the program has got the result of the message. The caller must hold no lock.
+func (p *Pending) noteReported() {
+	s := p.failedIn
+	if s == nil {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.gaps.close(p)
+	s.noteFailuresReportedLocked()
+}
+
+// callThen calls the function of [Then]. The caller must hold no lock.
+func (p *Pending) callThen() {
+	p.then(p.sent, p.err)
+	p.noteReported()
+}
+
+// resultAtTimeout returns what Wait says when ctx has ended. The error is nil if the message has its result.
 func (p *Pending) resultAtTimeout(ctx context.Context) (Sent, error) {
 	s := p.batch.sender
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if p.ended {
-		return p.sent, p.err
+		return p.sent, nil
 	}
 	return p.sent, errs.Ended(context.Cause(ctx), cmp.Or(p.last, s.held), p.unknown || p.batch.inFlight)
 }

@@ -2,6 +2,7 @@ package client
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,6 +17,7 @@ import (
 	"github.com/sealmq/sealmq/client/internal/transport"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/export"
+	"github.com/sealmq/sealmq/internal/schema"
 	"github.com/sealmq/sealmq/internal/sys/prefetch"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -119,6 +121,7 @@ type reader struct {
 	policy envelope.Policy
 
 	expired bool // also opens messages whose life is over
+	exact   bool // opens no message after its sealed expiry time; see [schema.OpensUntil]
 	large   bool // also opens large messages
 	pieces  bool // also opens their pieces
 
@@ -197,14 +200,18 @@ func (r *reader) open(ctx context.Context, d *delivery, i int) (*Message, *refus
 		return nil, no
 	}
 	if err := r.acceptSender(ctx, m, session, now); err != nil {
-		return nil, refuseSender(err, m.Attempt)
-	}
-	if r.receipts || m.ContentType == signedAckType {
-		if no := r.openSignedReceipt(ctx, m); no != nil {
-			return nil, no
-		}
+		no = refuseSender(err, m.Attempt)
+	} else if r.receipts || m.ContentType == signedAckType {
+		no = r.openSignedReceipt(ctx, m)
 	} else if len(item.Header.Options) > 0 {
 		r.oweReceipt(m, &item.Header)
+	}
+	if no != nil && no.err.Code == CodeKeyChanged {
+		// The limit on backdating is exact, so the message of a former key may be refused only for its age.
+		return nil, cmp.Or(r.refuseAfter(sealedExpiryOf(&item.Header), now), no)
+	}
+	if no != nil {
+		return nil, no
 	}
 	if m.ReplyTo != "" {
 		r.c.askers.noteSender(m, session)
@@ -283,12 +290,6 @@ func (r *reader) unseal(m *Message, session *envelope.ReceiveSession, item *wire
 		return newRefusal(badSeal(errors.New("the message and its session have different key epochs")),
 			wire.NackBadSeal, 0)
 	}
-	until := time.Unix(int64(item.Header.NotAfterMinutes)*60, 0)
-	if now.After(until.Add(expiredAfter)) && !r.expired {
-		e := errs.New(Code(wire.CodeExpired.String()), nil, "the message expired at %s",
-			until.UTC().Format(time.RFC3339))
-		return newRefusal(e, wire.NackRelease, refusedDelay) // An attempt would turn the message into a dead letter.
-	}
 	var form envelope.Form
 	if item.Header.Flags&wire.HeaderSigned != 0 {
 		form |= envelope.FormSigned
@@ -315,6 +316,13 @@ func (r *reader) unseal(m *Message, session *envelope.ReceiveSession, item *wire
 	case err != nil:
 		return newRefusal(badSeal(err), wire.NackBadSeal, 0)
 	}
+	until := sealedExpiryOf(&item.Header)
+	if !r.exact {
+		until = schema.OpensUntil(o.Sent, until)
+	}
+	if no := r.refuseAfter(until, now); no != nil {
+		return no
+	}
 	m.mark.set(&item.Header, header, own)
 	m.Mailbox, m.Headers, m.Expires = r.mailbox, o.Headers, time.Unix(int64(item.End())*60, 0).UTC()
 	m.Body, m.SentAt, m.replyKey, m.token = o.Body, o.Sent, o.ReplyKey, o.InboxToken
@@ -324,6 +332,17 @@ func (r *reader) unseal(m *Message, session *envelope.ReceiveSession, item *wire
 		return r.openLargeBody(m, session, &item.Header, o.LargeBytes)
 	}
 	return nil
+}
+
+func sealedExpiryOf(h *wire.ClearHeader) time.Time { return time.Unix(int64(h.NotAfterMinutes)*60, 0) }
+
+// refuseAfter returns the refusal for a message that opens only until a time, or nil if it may still be opened.
+func (r *reader) refuseAfter(until, now time.Time) *refusal {
+	if r.expired || !now.After(until.Add(expiredAfter)) {
+		return nil
+	}
+	e := errs.New(CodeExpired, nil, "the message could be opened only until %s", until.UTC().Format(time.RFC3339))
+	return newRefusal(e, wire.NackRelease, refusedDelay) // An attempt would turn the message into a dead letter.
 }
 
 func badSeal(err error) *Error {

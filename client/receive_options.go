@@ -74,9 +74,9 @@ func (l LeaseOption) receive(o *receiveOptions) { o.lease = time.Duration(l) }
 
 func (l LeaseOption) subscribe(o *subscribeOptions) { o.lease = time.Duration(l) }
 
-// Expired makes the receiver accept messages whose TTL has passed. Nodes deliver such messages only after they were
-// requeued from the dead-letter queue, and a receiver without this option returns them to the mailbox. Use it when
-// [Requeued.Expired] is not zero. It is both a [ReceiveOption] and a [SubscribeOption].
+// Expired makes the receiver accept messages however long ago they expired. Without it, a receiver returns a requeued
+// dead letter to the mailbox if its sender chose a TTL below 14 days that has passed, or if it expired more than 14
+// days ago. Use it when [Requeued.Expired] is not zero. It is both a [ReceiveOption] and a [SubscribeOption].
 func Expired() ExpiredOption { return ExpiredOption{} }
 
 // ExpiredOption is the type of the [Expired] option.

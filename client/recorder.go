@@ -44,7 +44,7 @@ func recordAll(batch any) func(error) []rig.Handled {
 func attachRecorder(m *Message) func(error) rig.Handled {
 	r := new(recorder)
 	m.c, m.stranger = &Client{recorder: r}, false
-	m.counted = m.Failures > 0
+	m.delays, m.counted = defaultDelays, m.Failures > 0
 	m.lease.Store(new(lease))
 	m.lease.Load().noteExtension(recorderLease)
 	if len(m.Body) > wire.BodyBytes {

@@ -317,7 +317,7 @@ func TestThenOfFailures(t *testing.T) {
 			waits = append(waits, s.Send(t.Context(), []byte("x"), got.lockless(t, i, s)))
 		}
 		idle := alice.Sender("box") // has a session and no connection
-		alice.Close()
+		closeNow(alice)
 		waits = append(waits, idle.Send(t.Context(), []byte("x"), got.lockless(t, 5, idle)))
 		for _, p := range waits {
 			if _, err := p.Wait(t.Context()); !errs.Is(err, CodeClosed) {

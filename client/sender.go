@@ -38,7 +38,7 @@ func BufferBytes(n int) SenderOption { return func(s *Sender) { s.maxBytes = max
 func InFlight(batches int) SenderOption { return func(s *Sender) { s.window = max(batches, 1) } }
 
 // Sender sends messages to one mailbox asynchronously, in batches. It is safe for concurrent use. Reuse it for as long
-// as the program sends to the mailbox. It does not need to be closed, but call [Sender.Flush] before [Client.Close].
+// as the program sends to the mailbox. It does not need to be closed: [Client.Close] waits for its messages.
 //
 // Messages are stored in the order of the calls to Send, with one exception. A node may reject a batch, because it
 // lacks capacity or is not the leader, and then accept the next batch that was already in flight. The rejected batch is
@@ -52,6 +52,7 @@ type Sender struct {
 	err           error // set if the mailbox's name is not valid
 	window        int
 	carriesCopies bool                        // all its messages are copies of fan-outs
+	isProgramsOwn bool                        // it comes from Client.Sender
 	traced        bool                        // each message has a span; those of Client.Send have one already
 	last          atomic.Pointer[sendSession] // the session used last; kept here to save a memory access to the mailbox
 
@@ -61,6 +62,7 @@ type Sender struct {
 	sealing sync.Mutex
 
 	mu           sync.Mutex
+	calls        uint64          // the number of the newest message
 	issued       uint64          // the highest counter in a batch
 	batches      []*batch        // those that still lack results, oldest first
 	few          [2]*batch       // memory for batches while there are few
@@ -76,10 +78,12 @@ type Sender struct {
 	pendingThens thenList // results that Then functions must still be told
 	timer        *time.Timer
 	failed       error // the first failure since Flush returned
+	unreported   int64 // the failures since the program last learned of one
 	why          trouble
 	held         *Error // why the last message was not stored, nil if it was: those behind it wait for the same
 	attempts     pace.Backoff
 	order        senderOrder
+	gaps         senderGaps
 
 	refusedBytes atomic.Int64 // the size of the smallest copy that has not fitted since one was stored, or 0
 
@@ -139,10 +143,11 @@ func (s *Sender) Send(ctx context.Context, body []byte, opts ...SendOption) *Pen
 	if err := s.send(ctx, p, now); err != nil {
 		p.err, p.body = err, nil
 		s.mu.Lock()
+		s.numberLocked(p)
 		s.noteFailureLocked(p)
 		s.mu.Unlock()
 		if p.then != nil {
-			p.then(p.sent, err)
+			p.callThen()
 		}
 	}
 	return p
@@ -156,6 +161,8 @@ func (s *Sender) send(ctx context.Context, p *Pending, now time.Time) error {
 		return s.err
 	case ctx == nil:
 		return errs.NoContext()
+	case s.c.ctx.Err() != nil:
+		return errs.New(CodeClosed, errs.ErrClosed, "")
 	}
 	if err := p.checkOptions(); err != nil {
 		return err
@@ -282,8 +289,13 @@ func (s *Sender) addToBatchLocked(p *Pending, sealedBytes int, now time.Time) {
 		b = newBatch(s, p.session.mailbox, now)
 		b.barrier, s.order.strict = changed, p.session.strict
 		s.batches = append(s.batches, b)
+		s.countOpenBatches(1)
 	}
 	b.add(p, size)
+	s.numberLocked(p)
+	if !p.session.strict {
+		s.gaps.noteUnordered()
+	}
 	if !p.keyed {
 		s.issued = p.header.Counter()
 	} else if p.isPiece() {
@@ -420,7 +432,7 @@ func (s *Sender) lowestUnansweredLocked() uint64 {
 
 // Flush waits until every message sent so far has a result. It returns the first error of any message since the last
 // completed Flush. If ctx is done first, or after 30 seconds if ctx has no deadline, Flush fails with [CodeTimeout] and
-// the messages remain queued.
+// the messages remain queued. Otherwise it lets every failed [OrderKey] continue.
 func (s *Sender) Flush(ctx context.Context) error {
 	if ctx == nil {
 		return errs.NoContext()
@@ -443,16 +455,30 @@ func (s *Sender) Flush(ctx context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	err := s.failed
-	s.failed, s.order.failed = nil, nil
+	s.failed = nil
+	s.gaps.closeAll()
+	s.noteFailuresReportedLocked()
 	return err
 }
 
-// noteFailureLocked remembers a failed message for the next Flush, and for [NoGaps].
+// numberLocked gives a message its place among the calls of Send.
+func (s *Sender) numberLocked(p *Pending) {
+	s.calls++
+	p.number = s.calls
+}
+
+// noteFailureLocked remembers a failed message for the next Flush, for its ordering key, and for [Client.Close].
 func (s *Sender) noteFailureLocked(p *Pending) {
 	if s.failed == nil {
 		s.failed = p.err
 	}
-	s.order.noteGap(p)
+	if !s.isProgramsOwn {
+		return
+	}
+	p.failedIn = s
+	s.gaps.open(p, errs.As(p.err).Code)
+	s.unreported++
+	s.c.unsent.noteFailure(errs.As(p.err))
 }
 
 // Buffered returns how many bytes of [BufferBytes] are in use by messages that have no result yet.

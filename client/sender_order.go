@@ -9,10 +9,10 @@ import (
 // one after another, in the order in which they were stored, by any number of receivers. Messages with different keys
 // are handled in parallel. A key has 1 to 255 bytes; any other length fails with [CodeBadRequest].
 //
-// A [Sender] stores the messages of a key in the order of the calls to its Send method. If one of them fails, those
-// that are queued behind it fail with [CodePredecessorFailed], and later calls work again; see also [NoGaps]. Calls to
-// [Client.Send], [Client.SendReader] and [Client.Fanout] are stored in order if each begins after the previous one has
-// succeeded.
+// A [Sender] stores the messages of a key in the order of the calls to its Send method. If one of them fails, the later
+// ones fail with [CodePredecessorFailed] until the program has learned of that failure: until [Sender.Flush] or that
+// message's [Pending.Wait] has returned the error, or its [Then] callback has returned. Calls to [Client.Send],
+// [Client.SendReader] and [Client.Fanout] are stored in order if each begins after the previous one has succeeded.
 //
 // The key itself is not sent, so put it into the body or a [Header] if the receiver needs it. Nodes see a hash of the
 // key and the mailbox's ID. They can tell which messages share a key, and they can guess a key that has few possible
@@ -21,10 +21,9 @@ func OrderKey(key string) SendOption {
 	return func(p *Pending) { p.options().order.key, p.options().order.set = key, true }
 }
 
-// NoGaps makes a failure of a message with an [OrderKey] also fail the later sends with that key, until [Sender.Flush]
-// has returned. Without it, only the messages that are already queued fail. A loop that does not wait for each result
-// could then store "pay" although "create" had failed a moment earlier.
-func NoGaps() SenderOption { return func(s *Sender) { s.order.noGaps = true } }
+// NoGaps keeps an [OrderKey] failed until [Sender.Flush] has returned, whatever [Pending.Wait] and [Then] have
+// reported. Use it if the code that gets the results does not stop the code that sends.
+func NoGaps() SenderOption { return func(s *Sender) { s.gaps.untilFlush = true } }
 
 // How a sender keeps the order of a key: the messages of a key that have no result yet form a list. A batch is not sent
 // while one of its messages has a predecessor in another batch, and it keeps growing meanwhile. Within a batch, the
@@ -39,10 +38,8 @@ type senderOrder struct {
 	// concurrent is set for the sender behind Client.Send. Its messages come from calls that overlap, so they have no
 	// order, and the failure of one must not affect the others.
 	concurrent bool
-	noGaps     bool
 	strict     bool                // the newest message was sealed for a strict mailbox
 	last       map[string]*Pending // the end of each key's list; the key of a strict mailbox is ""
-	failed     map[string]error    // with noGaps: the keys that have failed since the last Flush
 }
 
 // messageOrder is the ordering key of a message, and the message's place in the key's list.
@@ -100,13 +97,13 @@ func (s *Sender) linkToKeyLocked(p *Pending) {
 		return
 	}
 	o := &p.options().order
-	failed := s.failed
 	if !p.session.strict {
-		o.list, failed = o.key, s.order.failed[o.key]
+		o.list = o.key
 	}
-	if s.order.noGaps && failed != nil {
-		s.endMessageLocked(p, predecessorFailed(failed, false))
+	if open := s.gaps.findBefore(p); open.exists() {
+		s.endMessageLocked(p, predecessorFailed(open.code, false))
 		s.cleanUpBatchLocked(p.batch)
+		s.warnOfRefusalLocked(open)
 		return
 	}
 	if s.order.last == nil {
@@ -167,27 +164,15 @@ func (s *Sender) endOrderedLocked(p *Pending) {
 			return
 		}
 		next = s.unlinkFromKeyLocked(p)
-		s.endMessageLocked(p, predecessorFailed(cause, p.unknown))
+		s.endMessageLocked(p, predecessorFailed(errs.As(cause).Code, p.unknown))
 		s.cleanUpBatchLocked(p.batch)
 	}
 }
 
-// noteGap remembers the key of a message that has failed, for [NoGaps].
-func (o *senderOrder) noteGap(p *Pending) {
-	if !o.noGaps || p.extra == nil || !p.extra.order.set || o.failed[p.extra.order.key] != nil {
-		return
-	}
-	if o.failed == nil {
-		o.failed = map[string]error{}
-	}
-	o.failed[p.extra.order.key] = p.err
-}
-
-// predecessorFailed returns the error of a message whose predecessor has failed. It does not wrap cause, because
-// programs would take the cause's code for that of this message.
-func predecessorFailed(cause error, unknown bool) *Error {
-	e := errs.New(CodePredecessorFailed, nil, "an earlier message with the same ordering key failed with %s",
-		errs.As(cause).Code)
-	e.Hint = "Handle the earlier failure first, then send the messages again in their order"
+// predecessorFailed returns the error of a message whose predecessor has failed. It does not wrap the cause,
+// because programs would take the cause's code for that of this message.
+func predecessorFailed(cause Code, unknown bool) *Error {
+	e := errs.New(CodePredecessorFailed, nil, "an earlier message with the same ordering key failed with %s", cause)
+	e.Hint = "Get the earlier failure from Sender.Flush, then send the messages again in their order"
 	return errs.WithOutcome(e, unknown)
 }

@@ -100,16 +100,17 @@ func (s *Sender) endMessageLocked(p *Pending, err error) {
 	}
 	b := p.batch
 	p.ended, p.err = true, err
+	if err != nil {
+		s.noteFailureLocked(p)
+	}
 	s.free(p.bytes)
 	b.left--
 	if b.left == 0 {
 		b.finish()
+		s.countOpenBatches(-1)
 	}
 	if p.then != nil {
 		s.pendingThens.add(p)
-	}
-	if err != nil {
-		s.noteFailureLocked(p)
 	}
 	if p.extra != nil && p.extra.order.listed {
 		s.endOrderedLocked(p)
@@ -133,7 +134,7 @@ func (s *Sender) failAttemptLocked(p *Pending, e *Error) (again bool) {
 	s.why.reseal = s.why.reseal || d.repair >= repairNewSession
 	switch {
 	case p.extra != nil && p.extra.order.doomed != nil:
-		s.endMessageLocked(p, predecessorFailed(p.extra.order.doomed, p.unknown))
+		s.endMessageLocked(p, predecessorFailed(errs.As(p.extra.order.doomed).Code, p.unknown))
 		return false
 	case e.Code == CodePredecessorFailed: // the predecessor's error decides how long to wait, and is the one to report
 		if s.why.err == nil {
@@ -214,7 +215,7 @@ func (r thenList) callAll() {
 	for p := r.first; p != nil; {
 		next := p.told
 		p.told = nil
-		p.then(p.sent, p.err)
+		p.callThen()
 		p = next
 	}
 }
@@ -270,13 +271,13 @@ func (s *Sender) repair() {
 		if !ok {
 			return
 		}
-		if wait > 0 && beat.Sleep(s.c.ctx, wait) != nil {
+		if wait > 0 && beat.Sleep(s.life(), wait) != nil {
 			s.close()
 			return
 		}
 		conn, err := s.tryRepair(why)
 		switch {
-		case s.c.ctx.Err() != nil:
+		case s.life().Err() != nil:
 			s.close()
 			return
 		case err == nil:
@@ -284,7 +285,7 @@ func (s *Sender) repair() {
 			return
 		}
 		e := errs.As(err)
-		gone := s.c.transport.Hopeless(s.c.ctx)
+		gone := s.c.transport.Hopeless(s.life())
 		if gone != nil && e.Retryable {
 			e = gone
 		}
@@ -316,7 +317,7 @@ func (s *Sender) planRepair() (why trouble, wait time.Duration, ok bool) {
 // tryRepair seals the messages again if they need that, and connects to the group's leader, without retrying. It
 // returns the connection to use from then on.
 func (s *Sender) tryRepair(why trouble) (*transport.Conn, error) {
-	ctx, cancel := context.WithTimeout(s.c.ctx, transport.FlightTimeout)
+	ctx, cancel := context.WithTimeout(s.life(), transport.FlightTimeout)
 	defer cancel()
 	group, err := s.c.transport.GroupOf(ctx, s.box.slot)
 	if err != nil {

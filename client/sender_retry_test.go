@@ -631,24 +631,3 @@ func TestWaitAgain(t *testing.T) {
 		}
 	})
 }
-
-func TestCloseEndsEverything(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f := newFake(t, 1)
-		alice, bob := f.client(t, "alice"), f.client(t, "bob")
-		mustCreate(t, bob, "box")
-		f.onRequest(func(r *fakeRequest) fault { return fault{silent: r.t == wire.TypeSend} })
-		s := alice.Sender("box")
-		p := s.Send(t.Context(), []byte("x"))
-		time.AfterFunc(time.Second, func() { alice.Close() })
-		if _, err := p.Wait(t.Context()); !errs.Is(err, CodeClosed) || errs.As(err).Outcome != Unknown {
-			t.Errorf("what was under way: %v", err)
-		}
-		if _, err := s.Send(t.Context(), []byte("x")).Wait(t.Context()); !errs.Is(err, CodeClosed) {
-			t.Errorf("sending afterwards: %v", err)
-		}
-		if _, err := alice.Receive(t.Context(), "box"); !errs.Is(err, CodeClosed) {
-			t.Errorf("receiving afterwards: %v", err)
-		}
-	})
-}

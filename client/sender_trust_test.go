@@ -51,6 +51,13 @@ func TestBackdatingEndsAfterOneTTL(t *testing.T) {
 		time.Sleep(2 * time.Hour)
 		f.sendDated(t, thief, inTime)
 		wantKeyChanged(t, p.bob)
+
+		// A message that would open late gets no more time either, and is refused without a failure.
+		f.change(func() { f.undying = true })
+		time.Sleep(defaultTTL + day)
+		if ms, err := p.bob.Receive(t.Context(), "box"); !errs.Is(err, CodeExpired) {
+			t.Fatalf("%d messages, %v", len(ms), err)
+		}
 	})
 }
 

@@ -146,6 +146,8 @@ func (s *subscription) awaitStream(ctx context.Context, a *stream) (lasted bool,
 		select {
 		case <-ctx.Done():
 			return true, nil
+		case <-s.c.ctx.Done():
+			return true, errs.New(CodeClosed, errs.ErrClosed, "")
 		case <-s.stuck:
 			if s.yieldIfStuck(ctx) {
 				return true, errYielded

@@ -131,7 +131,7 @@ func (s *subscription) judgeOverdue(err error) error {
 		}
 	}
 	opts := []NackOption{Fail(own.appCode)}
-	if own.nack == wire.NackReject {
+	if own.hasDelay {
 		opts = append(opts, Delay(time.Duration(own.delayMillis)*time.Millisecond))
 	}
 	if own.cause != nil {

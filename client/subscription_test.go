@@ -192,6 +192,7 @@ func TestNackForAnError(t *testing.T) {
 		{NackWith(broken), wire.NackReject, 3 * time.Second, 4 * time.Second},
 		{NackWith(broken, Fail(7)), wire.NackReject, 3 * time.Second, 4 * time.Second},
 		{NackWith(broken, Delay(time.Hour), Fail(7)), wire.NackReject, time.Hour, time.Hour},
+		{NackWith(broken, Fail(7), Delay(0)), wire.NackReject, 0, 0},
 		{NackWith(broken, Delay(time.Minute)), wire.NackRetryAfter, time.Minute, time.Minute},
 		{NackWith(broken, Delay(0)), wire.NackRetryAfter, 0, 0},
 		{NackWith(broken, Release()), wire.NackRelease, 0, 0},

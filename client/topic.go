@@ -67,7 +67,7 @@ func (c *Client) publish(ctx context.Context, topic string, body []byte, opts []
 	if f.message.extra.requiredOwner() != nil {
 		return Published{}, errs.New(CodeBadRequest, nil, "a topic can have many owners: use AllowOwners, not Owner")
 	}
-	ctx, stop := pace.WithDeadline(ctx)
+	ctx, stop := c.limitCall(ctx)
 	defer stop()
 	f.topic = &subscribers{c: c}
 	if o := f.message.extra; o != nil {

@@ -59,6 +59,8 @@ func (u *upload) send(ctx context.Context, mailbox string, r io.Reader, opts []S
 	case r == nil:
 		return errs.New(CodeBadRequest, nil, "the reader is nil")
 	}
+	ctx, end := u.c.transport.UntilClose(ctx)
+	defer end()
 	first, stop := u.requestContext(ctx)
 	defer stop()
 	if err := u.c.awaitFirstNode(first); err != nil {

@@ -21,6 +21,7 @@ type verdict struct {
 	retake      bool // with verdictExtend: see Message.Retake
 	interrupted bool // with NackRetry: see Interrupted
 	shortened   bool // the delay that was asked for is above MaxDelay
+	hasDelay    bool // with NackReject: it names a delay, which may be 0, and so takes no backoff
 	appCode     uint32
 	delayMillis uint32
 	leaseMillis uint32
@@ -112,7 +113,8 @@ type NackOption func(*verdict)
 const MaxDelay = wire.NackDelayMillis * time.Millisecond
 
 // Delay postpones the redelivery of a nacked message by d. It does not count as a failure unless it is combined with
-// [Fail]. A value above [MaxDelay] is reduced to MaxDelay and causes an [EventWarning].
+// [Fail], whose backoff it replaces even if d is 0. A value above [MaxDelay] is reduced to MaxDelay and causes an
+// [EventWarning].
 //
 // To delay a new message, use [After].
 func Delay(d time.Duration) NackOption {
@@ -120,12 +122,13 @@ func Delay(d time.Duration) NackOption {
 		v.nack = cmp.Or(v.nack, wire.NackRetryAfter)
 		v.delayMillis = uint32(min(max(d.Milliseconds(), 0), wire.NackDelayMillis))
 		v.shortened = d > MaxDelay
+		v.hasDelay = true
 	}
 }
 
-// Fail counts the delivery as a failure. After 20 failures, or the number set by [FailuresSetting], the message moves
-// to the dead-letter queue. code is an application-defined number. The nodes see it and store it, unless it is 0, in
-// the message's [LastError].
+// Fail counts the delivery as a failure. The message is redelivered after its mailbox's backoff, or after a [Delay].
+// After 20 failures, or the number set by [FailuresSetting], it moves to the dead-letter queue. code is an
+// application-defined number. The nodes see it and store it, unless it is 0, in the message's [LastError].
 func Fail(code uint32) NackOption {
 	return func(v *verdict) { v.nack, v.appCode = wire.NackReject, code }
 }
@@ -174,6 +177,18 @@ func nackOf(plain wire.NackCode, opts []NackOption) verdict {
 		plain = wire.NackRetry
 	}
 	v.nack = cmp.Or(v.nack, plain)
+	v.hasDelay = v.hasDelay && v.nack == wire.NackReject
+	return v
+}
+
+// needsBackoff reports whether the verdict is a reject whose delay the mailbox's backoff decides.
+func (v verdict) needsBackoff() bool { return v.nack == wire.NackReject && !v.final && !v.hasDelay }
+
+// withBackoff returns the verdict with a delay, if it needs one.
+func (v verdict) withBackoff(d time.Duration) verdict {
+	if v.needsBackoff() {
+		v.delayMillis = uint32(min(d, MaxDelay).Milliseconds())
+	}
 	return v
 }
 
@@ -183,11 +198,7 @@ func nackFor(err error, attempt int, delays failureDelays) verdict {
 	if with, ok := errors.AsType[*NackError](err); ok {
 		opts = with.Options
 	}
-	v := nackOf(wire.NackReject, opts)
-	if v.nack == wire.NackReject && v.delayMillis == 0 {
-		v.delayMillis = uint32(delays.delayAfter(attempt).Milliseconds())
-	}
-	return v
+	return nackOf(wire.NackReject, opts).withBackoff(delays.delayAfter(attempt))
 }
 
 // failureDelays says how long a message is put aside whose handler failed: first for a while, then for twice as long

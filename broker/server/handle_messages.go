@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/sealmq/sealmq/broker/internal/census"
 	"github.com/sealmq/sealmq/broker/internal/quotas"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/audit"
@@ -88,10 +89,10 @@ func prepareMessageChange(r *request, ref wire.MailboxRef, needs wire.Actions, s
 	return c, r.server.numbers.appendRanges(nil, seqs), nil
 }
 
-// requeue proposes to move dead letters back into their mailbox. The reply counts the messages that have expired.
+// requeue proposes to move dead letters back into their mailbox. The reply counts those that are too old to open.
 func requeue(r *request, c change, ranges []machine.SeqRange) (wire.Message, error) {
 	g, id := c.group, c.mailbox.ID
-	sealed, err := g.readDeadExpiries(c.mailbox, ranges)
+	sealed, stored, err := g.readDeadExpiries(c.mailbox, ranges)
 	if err != nil {
 		return nil, err
 	}
@@ -99,14 +100,14 @@ func requeue(r *request, c change, ranges []machine.SeqRange) (wire.Message, err
 	c.command = (&machine.Requeue{Principal: r.principal, Mailbox: id, Ranges: ranges, SealedMinutes: sealed}).Append
 	c.reply = func(o *machine.Outcome) wire.Message {
 		var expired uint32
-		left := sealed
+		i := 0
 		for _, run := range o.Codes {
-			for _, minutes := range left[:run.Count] {
-				if run.Code == machine.CodeOK && minutes != 0 && int64(minutes)*60_000 <= o.TimeMillis {
+			for range run.Count {
+				if run.Code == machine.CodeOK && census.IsTooOldToOpen(stored[i], sealed[i], o.TimeMillis) {
 					expired++
 				}
+				i++
 			}
-			left = left[run.Count:]
 		}
 		reply := &wire.LeaseReply{}
 		reply.SetRequeued(expired, 0)
@@ -116,27 +117,30 @@ func requeue(r *request, c change, ranges []machine.SeqRange) (wire.Message, err
 	return r.proposeChange(c)
 }
 
-// readDeadExpiries returns the sealed expiry time in Unix minutes for each sequence number in ranges, or 0 if it has no
-// dead letter.
-func (g *mailGroup) readDeadExpiries(mb *storage.Mailbox, ranges []machine.SeqRange) (all []uint32, err error) {
+// readDeadExpiries returns the sealed expiry time and the storage time for each sequence number in ranges. Both are 0
+// if it has no dead letter.
+func (g *mailGroup) readDeadExpiries(mb *storage.Mailbox, ranges []machine.SeqRange,
+) (sealedMinutes []uint32, storedMillis []int64, err error) {
 	rows, closer, err := g.Messages()
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	defer closer.Close()
 	for _, r := range ranges {
 		found, err := rows.Dead(mb.Number, r.First-1, int(r.Count))
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
-		times := make([]uint32, r.Count)
+		sealed, stored := make([]uint32, r.Count), make([]int64, r.Count)
 		for i := 0; i < len(found) && found[i].Seq-r.First < uint64(r.Count); i++ {
 			d := &found[i]
-			times[d.Seq-r.First] = g.sealedExpiry(mb, d.Address)
+			sealed[d.Seq-r.First] = g.sealedExpiry(mb, d.Address)
+			stored[d.Seq-r.First] = d.Address.StoredMillis
 		}
-		all = append(all, times...)
+		sealedMinutes = append(sealedMinutes, sealed...)
+		storedMillis = append(storedMillis, stored...)
 	}
-	return all, nil
+	return sealedMinutes, storedMillis, nil
 }
 
 // sealedExpiry returns the expiry time in the clear header of a message. An unreadable body must not delay the other

@@ -106,6 +106,11 @@ func TestUnopenedMessageIsSeenAndKept(t *testing.T) {
 	if err != nil || len(dead) != 1 || dead[0].Reason != "expired" {
 		t.Fatalf("%+v, %v", dead, err)
 	}
+	if r, err := ann.Requeue(ctx, "box", dead[0].Seq); err != nil || r != (client.Requeued{Messages: 1}) {
+		t.Fatalf("%+v, %v", r, err)
+	}
+	noError(t, mustReceive(t, ann, body).Nack(ctx, client.Final()))
+	cluster.Advance(13*oneDay + 12*time.Hour)
 	if r, err := ann.Requeue(ctx, "box", dead[0].Seq); err != nil || r != (client.Requeued{Messages: 1, Expired: 1}) {
 		t.Fatalf("%+v, %v", r, err)
 	}

@@ -391,7 +391,7 @@ func TestLateTryOfAFailingWorker(t *testing.T) {
 			case m.Failures < 2:
 				return errJob
 			}
-			return m.Nack(t.Context(), client.Fail(402), client.Cause(errJob))
+			return m.Nack(t.Context(), client.Fail(402), client.Delay(0), client.Cause(errJob))
 		})
 		f.sendJobs(1, 20*time.Second)
 		if n := got.Load(); n != 5 || f.countDead() > 0 {

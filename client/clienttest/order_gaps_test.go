@@ -48,16 +48,16 @@ func holdThroughDeadlines(t *testing.T, order uint64) {
 	}
 
 	sure(ann.Requeue(ctx, "box", 2))
-	_, err := ann.Receive(ctx, "box")
-	wantCode(t, err, client.CodeExpired)
-	ann.explains(wire.TroubleHeldKey, "ordinary receivers refuse it.*1 delayed")
+	if c := sure(ann.ExplainMailbox(ctx, "box")); c.Troubles&wire.TroubleHeldKey != 0 {
+		t.Fatalf("a requeued message that opens counts as holding its key: %+v", c)
+	}
 
 	export := ann.export()
 	sure(0, ann.DeleteMailbox(ctx, "box"))
 	sure(0, ann.imports(export, ann.id().Fingerprint()))
 	cluster.Advance(2 * time.Minute)
 	for _, body := range []string{"pay", "ship"} {
-		m := sure(ann.Receive(ctx, "box", client.Expired(), client.Wait(time.Minute)))[0]
+		m := sure(ann.Receive(ctx, "box", client.Wait(time.Minute)))[0]
 		if string(m.Body) != body || !m.AfterGap || m.Attempt != 1 {
 			t.Fatalf("got %q in attempt %d, with AfterGap %t", m.Body, m.Attempt, m.AfterGap)
 		}
@@ -68,6 +68,19 @@ func holdThroughDeadlines(t *testing.T, order uint64) {
 	ann.send("remind", key, client.After(oneDay))
 	ann.send("brief", key, client.TTL(time.Hour))
 	ann.explains(wire.TroubleFull, "it is due by .* expires behind it at .* is deleted.*held_room")
+}
+
+func TestRequeuedMessageWithAShortTTLHoldsItsKey(t *testing.T) {
+	ann, sam := annAndSam(t)
+	ctx, key := t.Context(), client.OrderKey("k")
+	sam.send("create", key, client.TTL(time.Hour))
+	sam.send("pay", key)
+	sure(0, sure(ann.Receive(ctx, "box"))[0].Nack(ctx, client.Final()))
+	ann.cluster.Advance(2 * time.Hour)
+	sure(ann.Requeue(ctx, "box", 1))
+	_, err := ann.Receive(ctx, "box")
+	wantCode(t, err, client.CodeExpired)
+	ann.explains(wire.TroubleHeldKey, "ordinary receivers refuse it.*1 delayed")
 }
 
 // The last message of a key expires before the export or after it. The next one is sent after the import.

@@ -100,7 +100,7 @@ func (b box) pipeline(keyed bool, disturb func()) {
 func TestSenderKeepsTheOrderOfCalls(t *testing.T) {
 	withLatency(t, 1, orderSurvivesRefusals, orderSurvivesAFullMailbox, failureReachesQueuedMessages,
 		deadlineReachesQueuedMessages, noGapsLastsUntilFlush, concurrentSendsFailAlone, keysGoWithEveryKindOfSend,
-		runningSenderLearnsOfStrictOrder, keyKeepsItsOrderWhenTheSettingChanges)
+		runningSenderLearnsOfStrictOrder, keyKeepsItsOrderWhenTheSettingChanges, keyStaysFailedUntilTheProgramKnows)
 }
 
 func orderSurvivesRefusals(t *testing.T, cluster *clienttest.Cluster) {
@@ -238,13 +238,57 @@ func deadlineReachesQueuedMessages(t *testing.T, cluster *clienttest.Cluster) {
 	wantCode(t, sender.Flush(t.Context()), client.CodeFull)
 	_, err := behind.Wait(t.Context())
 	wantCode(t, err, client.CodePredecessorFailed)
-	b.wantBodies("job a1 a4")
+	b.wantBodies("job a1")
+}
+
+func keyStaysFailedUntilTheProgramKnows(t *testing.T, cluster *clienttest.Cluster) {
+	ctx, a, tooLarge := t.Context(), client.OrderKey("a"), make([]byte, 2<<20)
+	for _, strict := range []bool{false, true} {
+		b := newBox(t, cluster, fmt.Sprint("unnoticed.", strict), client.StrictOrderSetting(strict))
+		sender := b.sender.Sender(b.name)
+		isRefused := func() {
+			t.Helper()
+			_, err := sender.Send(ctx, []byte("lost"), a).Wait(ctx)
+			wantCode(t, err, client.CodePredecessorFailed)
+		}
+		isStored := func(body string, options ...client.SendOption) {
+			t.Helper()
+			sure(sender.Send(ctx, []byte(body), options...).Wait(ctx))
+		}
+		failed := sender.Send(ctx, tooLarge, a)
+		sender.Send(ctx, tooLarge, a) // Only the first failure counts.
+		isRefused()
+		isRefused()
+		want := "waited told flushed"
+		if !strict {
+			isStored("other", client.OrderKey("b"))
+			want = "other " + want
+		}
+		failed.Wait(ctx)
+		isStored("waited", a, client.Key("taken"))
+
+		told := make(chan error, 1)
+		sender.Send(ctx, nil, a, client.Key("taken"), client.Then(func(_ client.Sent, err error) { told <- err }))
+		wantCode(t, <-told, client.CodeIDConflict)
+		time.Sleep(time.Millisecond) // The callback returns.
+		isStored("told", a)
+
+		// The failure that comes later is that of the earlier message.
+		sender.Send(ctx, nil, a, client.Key("taken"))
+		later := sender.Send(ctx, tooLarge, a)
+		time.Sleep(time.Second)
+		later.Wait(ctx)
+		isRefused()
+		wantCode(t, sender.Flush(ctx), client.CodeTooLarge)
+		isStored("flushed", a)
+		b.wantBodies(want)
+	}
 }
 
 func noGapsLastsUntilFlush(t *testing.T, cluster *clienttest.Cluster) {
 	b := newBox(t, cluster, "gaps")
 	sender, a := b.sender.Sender(b.name, client.NoGaps()), client.OrderKey("a")
-	sender.Send(t.Context(), make([]byte, 2<<20), a)
+	sender.Send(t.Context(), make([]byte, 2<<20), a).Wait(t.Context())
 	_, err := sender.Send(t.Context(), []byte("a2"), a).Wait(t.Context())
 	wantCode(t, err, client.CodePredecessorFailed)
 	sender.Send(t.Context(), []byte("b1"), client.OrderKey("b"))

@@ -98,11 +98,12 @@ func TestWorkVerdicts(t *testing.T) {
 func TestWorkTimeLimit(t *testing.T) {
 	j := startJobs(t, "failures=1")
 	for _, wrong := range []string{"-1s", "5", "soon"} {
-		stderr := j.exits(j.work("true", "--time-limit", wrong), fail.ExitUsage)
-		if !strings.Contains(stderr, "--time-limit") {
+		stderr := j.exits(j.work("true", "--hard-time-limit", wrong), fail.ExitUsage)
+		if !strings.Contains(stderr, "--hard-time-limit") {
 			t.Errorf("%s: %s", wrong, stderr)
 		}
 	}
+	j.exits(j.work("true", "--time-limit", "2s"), fail.ExitUsage)
 	const hang = `; sleep 600 & wait`
 	want := map[uint64]string{}
 	for _, tt := range [][2]string{
@@ -111,15 +112,15 @@ func TestWorkTimeLimit(t *testing.T) {
 		{`trap "exit 3" TERM` + hang, "time limit of 2s: exit status 3"},
 		{`trap "exit 65" TERM` + hang, "exit status 65"},
 		{`trap "exit 75" TERM` + hang, ""},
-		{`trap "sleep 0.2; exit 0" TERM` + hang, ""},
+		{`trap "sleep 0.2; exit 0" TERM` + hang, "exit status 0 after the signal"},
 	} {
 		if sent := j.send(tt[0]); tt[1] != "" {
 			want[sent.Seq] = tt[1]
 		}
 	}
-	w := j.spawn(`eval "$(cat)"`, "--time-limit", "2s", "--grace", "3s", "--concurrency", "6", "--later", "1h",
-		"--record-stderr")
-	if box := j.WaitIdle("jobs"); box.Parked != 1 || box.Dead != 4 {
+	w := j.spawn(`eval "$(cat)"`, "--hard-time-limit", "2s", "--grace", "3s", "--concurrency", "6",
+		"--later", "1h", "--record-stderr")
+	if box := j.WaitIdle("jobs"); box.Parked != 1 || box.Dead != 5 {
 		t.Errorf("%+v", box)
 	}
 	for m, err := range j.owner.Peek(t.Context(), client.PeekFilter{Mailbox: "jobs"}) {
@@ -142,12 +143,6 @@ const trapAndHang = `trap 'echo cleaned >&2' INT TERM; sleep 600; echo done`
 func TestWorkHardTimeLimit(t *testing.T) {
 	j := startJobs(t, "failures=1")
 	j.create("answers")
-	for _, wrong := range [][]string{{"5"}, {"2s", "--time-limit", "1s"}} {
-		stderr := j.exits(j.work("true", append([]string{"--hard-time-limit"}, wrong...)...), fail.ExitUsage)
-		if !strings.Contains(stderr, "--hard-time-limit") {
-			t.Errorf("%s: %s", wrong, stderr)
-		}
-	}
 	want := map[uint64]string{}
 	cases := [][2]string{
 		{trapAndHang, "time limit of 2s: exit status 0 after the signal"},
@@ -186,21 +181,6 @@ func TestWorkHardTimeLimit(t *testing.T) {
 	alive.SetReadDeadline(time.Now().Add(clitest.Patience))
 	if _, err := io.ReadAll(alive); err != nil {
 		t.Errorf("a process of an overdue job still runs: %v", err)
-	}
-}
-
-func TestWorkWarnsOfALateSuccess(t *testing.T) {
-	j := startJobs(t, "failures=1")
-	j.send("true")
-	j.send(trapAndHang)
-	work := j.work(`eval "$(cat)"`, "--time-limit", "2s", "-q")
-	if box := j.WaitIdle("jobs"); box.Dead+box.Parked != 0 {
-		t.Errorf("%+v", box)
-	}
-	work.interrupt()
-	stderr := j.exits(work, 0)
-	if strings.Count(stderr, "--hard-time-limit") != 1 || !strings.Contains(stderr, "seq 2") {
-		t.Errorf("the warnings are: %s", stderr)
 	}
 }
 

@@ -238,7 +238,7 @@ type DeadMoved struct {
 	Messages int    `json:"messages"`
 	Missing  int    `json:"missing"` // given numbers that are not dead letters
 	DryRun   bool   `json:"dry_run"`
-	// Expired counts the requeued messages that are past their sealed expiry time.
+	// Expired counts the requeued messages that only receivers with the option expired open.
 	Expired int `json:"expired,omitempty"`
 
 	Discarded bool `json:"-"`
@@ -256,10 +256,10 @@ func (d DeadMoved) Verb() string {
 	return what
 }
 
-// Notes returns advice about requeued messages that are expired.
+// Notes returns advice about requeued messages that are too old to open.
 func (d DeadMoved) Notes() (lines []string) {
 	if d.Expired > 0 {
-		lines = append(lines, "past their sealed expiry time: "+count(d.Expired),
+		lines = append(lines, "too old for ordinary receivers: "+count(d.Expired),
 			"  Ordinary receivers return these messages for a minute each time. Stop those receivers, then print and "+
 				"delete the messages:",
 			"  sealmq recv "+d.Mailbox+" --expired --wait 2m",

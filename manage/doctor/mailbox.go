@@ -286,10 +286,6 @@ func (e *explanation) explainUnreadyMessages() {
 	if e.Dead > 0 {
 		advice := "sealmq dead ls %s. As %s, read the last error of one: sealmq dead show %[1]s NUMBER. " +
 			"When its cause is fixed: sealmq dead requeue %[1]s --all"
-		if e.Gaps().Removed > 0 {
-			advice += ". A requeued message that is past its TTL stops its ordering key again, so consume those at " +
-				"once: sealmq recv %[1]s --expired"
-		}
 		e.addCause("dead", true, "messages are in the dead-letter queue", "%s dead letter(s)", formatCount(e.Dead)).
 			advise(advice, e.Name, e.Shown.Owner)
 	}

@@ -46,7 +46,7 @@ func (e *explanation) explainBlockers() {
 		evidence := "message " + describeHold(b.HeldKey) + describeDeadlines(b)
 		switch b.Cause {
 		case wire.BlockerExpired:
-			e.addCause("held_key", true, "a requeued message is past its TTL, so ordinary receivers refuse it", "%s",
+			e.addCause("held_key", true, "a requeued message is too old, so ordinary receivers refuse it", "%s",
 				evidence).
 				advise("run its worker with the option expired, or consume it yourself: sealmq recv %s --expired",
 					e.Name)

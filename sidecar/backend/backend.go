@@ -164,7 +164,7 @@ func (b *Backend) Draining() <-chan struct{} { return b.serving.Done() }
 func (b *Backend) Close() {
 	b.close()
 	b.background.Wait()
-	if err := b.conn.Close(); err != nil {
-		b.cfg.Log.Error("cannot close the client", "error", err)
+	if err := b.conn.CloseContext(b.open); err != nil { // The requests have had their time, so it waits for none.
+		b.cfg.Log.Error("cannot close the client cleanly", "error", err)
 	}
 }

@@ -37,7 +37,7 @@ type Config struct {
 	Concurrency  int      // requests at a time, for each webhook
 	Timeout      time.Duration
 	MaxBody      int64 // a larger message becomes a dead letter
-	Expired      bool  // also push requeued messages that are past their TTL
+	Expired      bool  // also push requeued messages that are too old for other receivers
 }
 
 // settings is a Config that was checked.

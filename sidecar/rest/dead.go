@@ -25,7 +25,7 @@ var deadMovedType = object("DeadMoved", "The result of requeuing or discarding d
 	required("messages", anyInteger, "The number of dead letters that were requeued or deleted."),
 	required("missing", anyInteger, "The number of sequence numbers that are not those of dead letters."),
 	required("dry_run", route.Bool, "It is always false."),
-	optional("expired", anyInteger, "The number of requeued messages whose TTL has passed. Only receivers with "+
+	optional("expired", anyInteger, "The number of requeued messages that are so old that only receivers with "+
 		"expired=true get them."),
 )
 

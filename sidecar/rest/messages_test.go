@@ -180,6 +180,22 @@ func testLongPoll(t *testing.T, f fixture) {
 	equal(t, "reason", f.billing.call(200, "POST /v1/mailboxes/poll/receive?wait=1ms", "").Empty, "leased")
 }
 
+func testRejectWaits(t *testing.T, f fixture) {
+	s := f.billing
+	s.create("reject", `"backoff":"1h","backoff-max":"1h"`)
+	f.shop.send("reject", "one")
+	s.settle(200, "nack", `,"fail":true,"delay":"0s"`, s.receive("reject", 1)...)
+	for _, options := range []string{`,"fail":true`, `,"fail":true,"reason":"why"`} {
+		s.settle(200, "nack", options, s.receive("reject", 1)...)
+		f.cluster.Advance(30 * time.Minute)
+		s.receive("reject", 0)
+		f.cluster.Advance(31 * time.Minute)
+	}
+	m := s.receive("reject", 1)[0]
+	equal(t, "the failures", list(m.Failures), "[3]")
+	s.settle(200, "ack", "", m)
+}
+
 func testNack(t *testing.T, f fixture) {
 	s := f.billing
 	s.create("nack", `"failures":"2"`)
@@ -197,6 +213,7 @@ func testNack(t *testing.T, f fixture) {
 		equal(t, "the counts after "+step.options, list(m.Attempt, m.Failures, m.LastTry), step.want)
 	}
 	s.settle(200, "nack", `,"fail":true,"reason":"no such order"`, m)
+	testRejectWaits(t, f)
 	f.shop.send("nack", "two")
 	s.settle(200, "nack", `,"final":true`, s.receive("nack", 1)...)
 	dead := s.call(200, "GET /v1/mailboxes/nack/messages?state=dead", "").Items

@@ -24,7 +24,7 @@ func (s *server) receive(w http.ResponseWriter, r *route.Request) error {
 	})
 	if errors.Is(err, client.CodeExpired) {
 		p := explain(err)
-		p.Hint = "The message stays in the mailbox. To receive it although its TTL has passed, add expired=true."
+		p.Hint = "The message stays in the mailbox. To receive it although it is too old, add expired=true."
 		return p
 	} else if err != nil {
 		return err

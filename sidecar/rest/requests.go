@@ -143,7 +143,8 @@ var receiveParams = []route.Field{
 }
 
 var expiredParam = route.Optional("expired", route.Bool,
-	"With true, dead letters that were requeued after their TTL had passed are delivered too.")
+	"With true, requeued dead letters are delivered even if they expired more than 14 days ago, or if their sender "+
+		"chose a shorter TTL that has passed.")
 
 var sendParams = fields(route.Optional("timeout", duration(time.Millisecond, maxReplyWait),
 	"How long the send may wait for the cluster, up to 10m. For a streamed body, it applies to each piece. The "+
@@ -187,7 +188,7 @@ func handlesBody(name string, options ...route.Field) *route.Body {
 var nackFields = []route.Field{
 	route.Optional("delay", duration(0, client.MaxDelay), "Deliver the messages again after this time, up to 12h."),
 	route.Optional("fail", route.Bool, "With true, a failure is counted. At the mailbox's failures setting, a message "+
-		"moves to the dead-letter queue. Add a delay, because the mailbox's backoff setting does not apply."),
+		"moves to the dead-letter queue. Without a delay, it waits for the mailbox's backoff."),
 	route.Optional("final", route.Bool, "With true, the messages move to the dead-letter queue immediately."),
 	route.Optional("release", route.Bool, "With true, this delivery does not count as an attempt."),
 	reasonField,

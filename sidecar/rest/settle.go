@@ -36,7 +36,7 @@ func (s *server) nack(w http.ResponseWriter, r *route.Request) error {
 	case fail:
 		opts = append(opts, client.Fail(0))
 	}
-	if delay > 0 {
+	if delay > 0 || fail && r.JSON.Get("delay") != nil {
 		opts = append(opts, client.Delay(delay))
 	}
 	handles := handlesOf(r)

@@ -279,6 +279,9 @@ func jobResultOf(v *route.Value) error {
 	reason, delay := v.Get("reason").Text(), client.Delay(v.Get("delay").Duration())
 	switch v.Get("verdict").Text() {
 	case "failed":
+		if v.Get("delay") == nil {
+			return backend.ResultOf(reason, client.Fail(0))
+		}
 		return backend.ResultOf(reason, client.Fail(0), delay)
 	case "not_now":
 		return backend.ResultOf(reason, delay)

@@ -44,7 +44,7 @@ func Connect(t testing.TB, o client.Options) *client.Client {
 	if err != nil {
 		t.Fatalf("connecting: %v", err)
 	}
-	t.Cleanup(func() { c.Close() })
+	t.Cleanup(func() { c.CloseContext(t.Context()) }) // That context has ended, so no Sender delays the test.
 	return c
 }
 

@@ -34,7 +34,7 @@ func TestReleaseAfterARestore(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 5*patience)
 	defer cancel()
 	follow := exec.CommandContext(ctx, present, "--context", c.context, "--as", "prove", "--timeout", "5m",
-		"recv", "prove.newer", "--follow", "--max", "2", "--output", "json")
+		"recv", "prove.newer", "--ack", "--follow", "--max", "2", "--output", "json")
 	var said strings.Builder
 	follow.Stderr = &said
 	stdout, err := follow.StdoutPipe()

@@ -103,7 +103,7 @@ func TestNewRelease(t *testing.T) {
 	for range failures {
 		messages, err := billing.Receive(t.Context(), "billing.dead", client.Wait(readyWithin))
 		must(t, err)
-		must(t, messages[0].Nack(t.Context(), client.Fail(1)))
+		must(t, messages[0].Nack(t.Context(), client.Fail(1), client.Delay(0)))
 	}
 	must(t, billing.Close())
 	c.storeEveryForm()

@@ -336,12 +336,18 @@ func (c *cluster) capture(line string) (out string, exit int, said string) {
 	ctx, cancel := context.WithTimeout(c.t.Context(), readyWithin)
 	defer cancel()
 	command := c.prepareCommand(ctx, line)
-	var stdout, stderr strings.Builder
-	command.Stdout, command.Stderr = &stdout, &stderr
+	stdout, err := os.CreateTemp("", "stdout") // Into a pipe, the recorded recv commands would need --ack.
+	if err != nil {
+		return "", -1, err.Error()
+	}
+	defer os.Remove(stdout.Name())
+	defer stdout.Close()
+	var stderr strings.Builder
+	command.Stdout, command.Stderr = stdout, &stderr
 	if err := command.Run(); err != nil {
 		fmt.Fprintf(&stderr, "(%v)", err)
 	}
-	return stdout.String(), command.ProcessState.ExitCode(), stderr.String()
+	return string(read(stdout.Name())), command.ProcessState.ExitCode(), stderr.String()
 }
 
 func parseDocuments(t *testing.T, out string) (documents []any) {

@@ -57,7 +57,7 @@ func TestYears(t *testing.T) {
 	answering.Go(func() {
 		for ctx.Err() == nil { // like systemd, if it ends
 			answerer := exec.CommandContext(ctx, binary, "--context", filepath.Join(away, "context.toml"),
-				"--as", "answerer", "recv", "answerer", "--follow")
+				"--as", "answerer", "recv", "answerer", "--ack", "--follow")
 			answerer.Stdout, answerer.Stderr = log, log
 			answerer.Run()
 			time.Sleep(100 * time.Millisecond)

@@ -1,7 +1,10 @@
 package census
 
 import (
+	"time"
+
 	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/internal/schema"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -63,7 +66,14 @@ func (g *mailGroup) addGaps(c *wire.MailboxCondition, s *storage.MailboxState, n
 
 // refusedAsExpired reports whether ordinary receivers refuse a requeued message. a is nil if it is not parked.
 func refusedAsExpired(a *storage.Parked, now int64) bool {
-	return a != nil && a.SealedMinutes != 0 && int64(a.SealedMinutes)*60_000 <= now
+	return a != nil && IsTooOldToOpen(a.Address.StoredMillis, a.SealedMinutes, now)
+}
+
+// IsTooOldToOpen reports whether ordinary receivers refuse a message for its sealed expiry time, which is 0 if it is
+// unknown. The time of the send is sealed, so the storage time stands for it.
+func IsTooOldToOpen(storedMillis int64, sealedMinutes uint32, nowMillis int64) bool {
+	until := schema.OpensUntil(time.UnixMilli(storedMillis), time.Unix(int64(sealedMinutes)*60, 0))
+	return sealedMinutes != 0 && until.UnixMilli() <= nowMillis
 }
 
 // PassesDead reports whether a mailbox continues to deliver an ordering key after one of its messages has become a dead

@@ -47,7 +47,7 @@ func run(ctx context.Context, o client.Options, args ...string) error {
 
 // send stores the events of each order in the given sequence. After an error, it is safe to call it again.
 func send(ctx context.Context, c *client.Client, args []string) error {
-	sender := c.Sender(mailbox, client.NoGaps())
+	sender := c.Sender(mailbox)
 	for _, arg := range args {
 		order, kind, _ := strings.Cut(arg, ":")
 		body, err := json.Marshal(event{Order: order, Kind: kind})

@@ -208,6 +208,8 @@ func Ended(cause error, last *Error, unknown bool) *Error {
 		e.Outcome = wire.Unknown
 	}
 	switch {
+	case cause == ErrClosed:
+		e.Code, e.Retryable, e.ranOut = CodeClosed, false, false
 	case last == nil:
 	case last.Code == CodeKeyChanged && last.Detail == "" && last.Err != nil: // Only Err says whose key it is.
 		e.Code, e.Err, e.Hint = last.Code, last.Err, last.Hint

@@ -6,6 +6,7 @@ import (
 
 	"github.com/sealmq/sealmq/client/internal/keystore"
 	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/internal/schema"
 )
 
 // This file alone decides when the private key of an epoch is destroyed: see [keyRules.mayDestroy]. All that the
@@ -14,9 +15,9 @@ import (
 const (
 	// drainedAfter is how long after a key was replaced senders may still seal to it. Sessions last a day at most.
 	drainedAfter = envelope.MaxSessionLifetime + time.Hour
-	// delayMost is how much longer than its TTL a message may wait before a receiver gets it: it may die on its last
-	// day, and is kept for up to 14 days more.
-	delayMost = 15 * 24 * time.Hour
+	// delayMost is how much longer than its TTL a message may wait before a receiver gets it. The extra day covers
+	// clocks that differ.
+	delayMost = schema.LateOpeningMillis*time.Millisecond + 24*time.Hour
 	// noteLifeEvery is how old the note of a mailbox's TTL may be.
 	noteLifeEvery = 24 * time.Hour
 )

@@ -130,11 +130,10 @@ func (k *Keeper) checkKeysAs(ctx context.Context, id *envelope.Identity) (*View,
 		case !held || known.Record == nil:
 			return nil, err
 		default:
-			// The keys that were published before are valid for weeks, so receiving can go on.
+			// The keys that were published before are valid for weeks, so receiving can go on. Messages may
+			// be waiting for a key that could not be loaded, though.
 			k.logFailedRenewal(err)
-			if known.Version < known.leastVersion(ring) || known.Extends || known.Clocks.Misdates(known.Record) {
-				pause = RetryAfter
-			}
+			pause = RetryAfter
 		}
 	}
 	again := began.Add(CheckEvery) // A clock that has jumped meanwhile makes the next look due.

@@ -179,3 +179,16 @@ func TestReadOnlyKeyringWarnsOnlyOfAChange(t *testing.T) {
 		}
 	}
 }
+
+func TestFailedLoadIsRepeatedWithinSeconds(t *testing.T) {
+	w := newWorld()
+	k := w.newKeeper()
+	surely(k.checkKeys(t.Context()))
+	w.before = func(wire.Message) error { return errs.Unreachable(nil, "") }
+	if known := surely(k.checkKeys(t.Context())); known.Extends {
+		t.Fatal("the mailbox must have keys-last=30d")
+	}
+	if pause := k.checkAt.Sub(w.now); pause > RetryAfter {
+		t.Errorf("the next attempt is in %v", pause)
+	}
+}

@@ -18,7 +18,7 @@ const (
 	RecordLength = envelope.MaxValidity
 	// CheckEvery is how often an owner that receives checks whether its keys are due for renewal.
 	CheckEvery = time.Hour
-	// RetryAfter is how soon it tries again while senders may be waiting for a key record.
+	// RetryAfter is how soon it tries again after a failure to load or renew the keys.
 	RetryAfter = 10 * time.Second
 	// takeOverAfter is how long a client leaves a key record alone that was made with another keyring. Without that
 	// delay, two keyrings that share a mailbox by mistake would replace each other's records for ever.

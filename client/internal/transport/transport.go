@@ -103,6 +103,9 @@ type Transport struct {
 	cancel  context.CancelCauseFunc
 	running sync.WaitGroup
 
+	calls    context.Context // ends with EndCalls or Close
+	endCalls context.CancelCauseFunc
+
 	mu     sync.Mutex
 	closed bool
 	conns  map[*Conn]struct{}
@@ -113,7 +116,8 @@ type Transport struct {
 // New returns a transport that has no connection yet.
 func New(config Config) *Transport {
 	t := &Transport{Config: config, conns: map[*Conn]struct{}{}, urgent: make(chan struct{}, 1)}
-	t.ctx, t.cancel = context.WithCancelCause(context.Background())
+	t.ctx, t.cancel = context.WithCancelCause(context.WithValue(context.Background(), outlastsCalls{}, t))
+	t.calls, t.endCalls = context.WithCancelCause(context.Background())
 	t.renewing.timeout = dialTimeout
 	t.routes = newRoutes(t, config.Addresses)
 	for id, address := range config.FormerAddresses {
@@ -151,6 +155,7 @@ func (t *Transport) Close() {
 	conns := t.conns
 	t.conns = map[*Conn]struct{}{}
 	t.mu.Unlock()
+	t.EndCalls()
 	t.cancel(errs.ErrClosed)
 	for conn := range conns {
 		conn.End(errs.ErrClosed)
@@ -160,6 +165,33 @@ func (t *Transport) Close() {
 
 // Context returns a context that Close cancels.
 func (t *Transport) Context() context.Context { return t.ctx }
+
+// Calls returns a context that EndCalls and Close cancel.
+func (t *Transport) Calls() context.Context { return t.calls }
+
+// EndCalls fails all present and future calls of Retry, except those whose context comes from [Transport.Context]. The
+// connections stay open for that work until Close.
+func (t *Transport) EndCalls() { t.endCalls(errs.ErrClosed) }
+
+// outlastsCalls is the key of a value that marks the contexts that come from [Transport.Context].
+type outlastsCalls struct{}
+
+// UntilClose returns a context that also ends with EndCalls, unless ctx comes from [Transport.Context].
+func (t *Transport) UntilClose(ctx context.Context) (context.Context, context.CancelFunc) {
+	if ctx.Value(outlastsCalls{}) == t {
+		return ctx, func() {}
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	if t.calls.Err() != nil {
+		cancel(errs.ErrClosed)
+		return ctx, func() {}
+	}
+	stop := context.AfterFunc(t.calls, func() { cancel(errs.ErrClosed) })
+	return ctx, func() {
+		stop()
+		cancel(nil)
+	}
+}
 
 // Hello returns what the node of the newest connection has announced. The caller must not change it.
 func (t *Transport) Hello() *wire.HelloReply { return t.hello.Load() }

@@ -154,10 +154,15 @@ func (t *Transport) NoteRoute(group uint16, conn *Conn, err error) {
 	}
 }
 
-// Retry runs attempt until it succeeds, fails permanently, or ctx is done.
+// Retry runs attempt until it succeeds, fails permanently, or ctx is done. The context of attempt ends with Retry.
 func (t *Transport) Retry(ctx context.Context, attempt func(context.Context) error) error {
 	if err := t.Usable(ctx); err != nil {
 		return err
+	}
+	ctx, stop := t.UntilClose(ctx)
+	defer stop()
+	if context.Cause(ctx) == errs.ErrClosed {
+		return errs.New(errs.CodeClosed, errs.ErrClosed, "")
 	}
 	var wait pace.Backoff
 	var last *errs.Error

@@ -41,7 +41,7 @@ class Message(Delivery):
 
         Args:
             delay: Deliver it again after this time, at most 12 hours, instead of at once.
-            fail: Count a failure.
+            fail: Count a failure. Without a delay, the message then waits for the mailbox's backoff.
             final: Move it to the dead-letter queue.
             release: Do not count this delivery as an attempt.
             reason: Is encrypted, and stored as its last error.

@@ -101,7 +101,7 @@ class Requeued:
 
     messages: int
     expired: int
-    """How many of them are past their TTL. Only receivers with `expired=True` get those."""
+    """How many of them are so old that only receivers with `expired=True` get them."""
 
 
 @dataclass(frozen=True)

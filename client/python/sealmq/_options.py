@@ -139,7 +139,7 @@ class ReceiveOptions(TypedDict, total=False):
     Attributes:
         lease: How long a message stays hidden from other receivers. The default is the mailbox's setting.
         per_key: How many messages of one ordering key may be leased at a time.
-        expired: Also accept dead letters that were requeued after their TTL.
+        expired: Also accept requeued dead letters that are too old for other receivers.
     """
 
     lease: Duration | None

@@ -7,6 +7,7 @@ import { writeFileSync } from 'node:fs'
 import { after, test } from 'node:test'
 import { SendSession } from 'sealmq/envelope'
 import { Routes } from '../dist/client/conn/routes.js'
+import { Copies } from '../dist/client/keys/copies.js'
 import { Cluster, counts, next, program, range, run, source, take, until } from './cluster.js'
 
 const cluster = await Cluster.start()
@@ -38,14 +39,14 @@ test('from Go and to Go, signed, with headers and one key for both', async () =>
 
   const bodies = [0, 1 << 20, 1 << 20, 5].map((n) => randomBytes(n))
   await Promise.all(bodies.map((body) => ann.send(box, body, { headers: { a: '€' } })))
-  const got = await cluster.json(`--as bob recv ${box} --follow --max 4`)
+  const got = await cluster.json(`--as bob recv ${box} --ack --follow --max 4`)
   bodies.forEach((body, i) => assert.ok(got[i].body === body.toString('base64') && got[i].headers.a === '€'))
 })
 
 test('both languages send to one mailbox and receive from it at once', async () => {
   const box = await mailbox()
   const [sent, js] = [[], []]
-  const go = cluster.go(`--as bob recv ${box} --follow -o json`)
+  const go = cluster.go(`--as bob recv ${box} --ack --follow -o json`)
   let output = ''
   go.child.stdout.on('data', (text) => (output += text))
   const inGo = () =>
@@ -119,6 +120,47 @@ test('a bad seal or a missing signature is dead at once', async (t) => {
     await assert.rejects(bob.receive('signed'), { code: 'bad_seal', message })
   }
   assert.deepEqual(await counts(bob, 'signed'), { dead: 2 })
+})
+
+test('a life of 14 days opens for 14 days more, but not in a replay', async (t) => {
+  const box = await mailbox()
+  const day = 86_400_000
+  await ann.send(box, 'late')
+  await ann.send(box, 'exact', { ttl: 13 * day })
+  const { now } = Date
+  let age = 16 * day
+  t.mock.method(Date, 'now', () => now() + age)
+  const replica = await cluster.client(cluster.host('bob', 'bob-late'))
+  const opened = await replica.receive(box, { max: 2, wait: 10_000 })
+  assert.deepEqual(
+    opened.map((m) => m.text()),
+    ['late'],
+  )
+  for await (const stored of replica.replay(box)) assert.equal(stored.error.code, 'expired')
+  await opened[0].release()
+  age = 29 * day
+  await assert.rejects(replica.receive(box), { code: 'expired' })
+  await replica.close()
+})
+
+test('keys that could not be loaded are loaded again within seconds', async (t) => {
+  const box = await mailbox(0, '--set keys-last=30d')
+  const replica = await cluster.client(cluster.host('bob', 'bob-keys'))
+  const { now } = Date
+  let passed = 0
+  t.mock.method(Date, 'now', () => now() + passed)
+  await replica.receive(box)
+  const look = t.mock.method(Copies.prototype, 'look', () => Promise.reject(new Error('the storage is down')))
+  replica.on('warning', () => {})
+  for (const [time, calls] of [
+    [3_601_000, 1],
+    [3_612_000, 2],
+  ]) {
+    passed = time
+    await replica.receive(box)
+    assert.equal(look.mock.callCount(), calls)
+  }
+  await replica.close()
 })
 
 test('delays and lives', async (t) => {

@@ -195,7 +195,7 @@ for (const place of ['cluster', 'local']) {
     await cluster.go(`--as ann send ${name} new`)
     assert.deepEqual(await epochsAfter(0), [1, 2, 3, 4])
     assert.deepEqual(await epochsAfter(2), [2, 3, 4])
-    assert.match(await cluster.go(`--as ${host(3)} recv ${name} --follow --max 2`), /^old,\s*new/)
+    assert.match(await cluster.go(`--as ${host(3)} recv ${name} --ack --follow --max 2`), /^old,\s*new/)
     assert.deepEqual(await epochsAfter(2), [3, 4])
     assert.deepEqual(
       [owner, ...racing].flatMap((client) => client.troubles),

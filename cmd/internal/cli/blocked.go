@@ -61,13 +61,21 @@ func (w *interruptibleWriter) Write(b []byte) (int, error) {
 
 // interruptWrites makes writes to a pipe or socket on stdout give up when ctx has ended, until stop is called.
 func (o *Output) interruptWrites(ctx context.Context) (stop func()) {
-	if f, ok := o.Stdout.(*os.File); ok {
-		if info, err := f.Stat(); err == nil && info.Mode()&(os.ModeNamedPipe|os.ModeSocket) != 0 {
-			before := o.interruptible.Swap(&interruptibleWriter{ctx: ctx, to: f})
-			return func() { o.interruptible.Store(before) }
-		}
+	if !IsPipe(o.Stdout) {
+		return func() {}
 	}
-	return func() {}
+	before := o.interruptible.Swap(&interruptibleWriter{ctx: ctx, to: o.Stdout.(*os.File)})
+	return func() { o.interruptible.Store(before) }
+}
+
+// IsPipe reports whether w is a pipe or a socket, which some shells and Node.js use in place of a pipe.
+func IsPipe(w io.Writer) bool {
+	f, ok := w.(*os.File)
+	if !ok {
+		return false
+	}
+	info, err := f.Stat()
+	return err == nil && info.Mode()&(os.ModeNamedPipe|os.ModeSocket) != 0
 }
 
 // results returns the writer for stdout.

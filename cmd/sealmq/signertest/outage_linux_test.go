@@ -319,7 +319,7 @@ func (r *trial) checkHealth() {
 	r.checkSignedKeys()
 	r.checkBlameless(r.mustRun("sealmq renew 2>&1"))
 	r.mustRun("sealmq --context shop.creds send orders fresh")
-	mail := r.mustRun("sealmq --context billing.creds recv orders --max 2")
+	mail := r.mustRun("sealmq --context billing.creds recv orders --ack --max 2")
 	if !strings.Contains(mail, "waiting") || !strings.Contains(mail, "fresh") {
 		r.t.Errorf("billing has received only %q", mail)
 	}

@@ -33,7 +33,7 @@ func testPeek(t *testing.T) {
 	b.Send(padded("large", 3*SmallPiece), io.EOF).In(t)
 	Check(t, b.Next().Ack(ctx))
 	say("declined", client.Header("order", "7"))
-	Check(t, b.Next().Nack(ctx, client.Fail(1), because("first")))
+	Check(t, b.Next().Nack(ctx, client.Fail(1), client.Delay(0), because("first")))
 	Check(t, b.Next().Nack(ctx, client.Final(), client.Fail(402), because("card declined")))
 	say("held")
 	held := b.Next(client.Lease(time.Hour))

@@ -163,7 +163,7 @@ func testMailboxMetrics(t *testing.T) {
 		s.Send(name, 0, 5, 100)
 	}
 	s.Consume("orders", 2)
-	Check(t, s.Lease("orders", 1)[0].Nack(t.Context(), client.Fail(1)))
+	Check(t, s.Lease("orders", 1)[0].Nack(t.Context(), client.Fail(1), client.Delay(0)))
 	expectSums(map[[2]string]float64{
 		{"sends_total", "orders"}: 5, {"acks_total", "orders"}: 2, {"failures_total", "orders"}: 1,
 		{"messages", "orders"}: 3, {"messages", "jobs.a"}: 5, {"messages", ""}: 8, {"metrics_truncated", ""}: 3,

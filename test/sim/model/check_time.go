@@ -29,7 +29,7 @@ func checkDelay(x *message) string {
 	return ""
 }
 
-// checkTTL requires that nodes stop at the TTL. During a clock hold and after a requeue, only the receivers stop, at
+// checkTTL requires that nodes stop at the TTL. During a clock hold and after a requeue, only the receivers stop, by
 // the sealed expiry time (docs/reference/clocks.md, "Clock hold").
 func checkTTL(x *message) string {
 	for _, d := range x.deliveries {
@@ -37,7 +37,7 @@ func checkTTL(x *message) string {
 		if s.outcome == Unknown {
 			continue
 		}
-		limit := x.sealedTTL() + sealTolerance + d.skew.Ahead
+		limit := x.opensFor() + sealTolerance + d.skew.Ahead
 		if d.receiver.Expired {
 			limit = forever.Sub(s.end)
 		}

@@ -91,9 +91,15 @@ func (x *message) leastTTL() time.Duration {
 	return min(x.ttl(), max(x.box.TTL, defaultTTL)-expiryRounding)
 }
 
-// sealedTTL returns the time after which receivers refuse x (docs/reference/delivery.md, "Requeue a message after its
+// opensFor returns the time after which receivers refuse x (docs/reference/delivery.md, "Requeue a message after its
 // TTL").
-func (x *message) sealedTTL() time.Duration { return cmp.Or(x.TTL, max(x.box.TTL, defaultTTL)) }
+func (x *message) opensFor() time.Duration {
+	sealed := cmp.Or(x.TTL, max(x.box.TTL, defaultTTL))
+	if sealed < defaultTTL {
+		return sealed
+	}
+	return sealed + lateOpening
+}
 
 // forgets reports whether the mailbox may have forgotten an idempotency key between first and the end of s.
 func (b *mailbox) forgets(first time.Time, s *Send) bool {

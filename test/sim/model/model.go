@@ -79,6 +79,7 @@ type Settings struct {
 // These figures come from docs/reference/limits.md.
 const (
 	defaultTTL      = 14 * 24 * time.Hour
+	lateOpening     = 14 * 24 * time.Hour
 	expiryRounding  = time.Minute     // expiry times are rounded up to whole minutes
 	sealTolerance   = 5 * time.Minute // the skew that a receiver tolerates for a sealed expiry time
 	workerCrashes   = 2               // crashes after which a worker handles a message alone

@@ -350,6 +350,12 @@ var basicHistories = []history{
 		h.skew.Held = true
 		h.get("a", 1, 0)
 	}},
+	{"receiver accepts after four weeks", "expired message", Settings{}, func(h *script, broken bool) {
+		h.send("a")
+		h.wait(either(broken, 27*day, 29*day))
+		h.skew.Held = true
+		h.get("a", 1, 0)
+	}},
 	{"long TTL is shortened", "whole TTL", Settings{TTL: 400 * day}, func(h *script, broken bool) {
 		h.send("a")
 		h.get("a", 1, 0, func(r *Received) { r.Expires = h.time.Add(either(broken, 400*day, 14*day)) })

@@ -204,7 +204,11 @@ func (t *turn) sendVerdict(d *delivery, v model.Verdict, delay time.Duration) (e
 	if v == model.Ack {
 		err = d.Ack(ctx)
 	} else {
-		err = d.Nack(ctx, d.nackOptions(v, delay)...)
+		options := d.nackOptions(v, delay)
+		if v == model.Reject {
+			options = append(options, client.Delay(delay)) // The model has this delay, even if it is 0.
+		}
+		err = d.Nack(ctx, options...)
 	}
 	t.concluded(d, v, err)
 	return err

@@ -143,9 +143,11 @@ func (w *World) closeClients() {
 	clients := w.clients
 	w.clients, w.admin = nil, nil
 	w.mu.Unlock()
+	ended, end := context.WithCancel(context.Background())
+	end() // Nobody waits for the messages of senders.
 	var closing sync.WaitGroup
 	for _, c := range clients {
-		closing.Go(func() { c.Close() })
+		closing.Go(func() { c.CloseContext(ended) })
 	}
 	closing.Wait()
 }

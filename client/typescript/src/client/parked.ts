@@ -45,7 +45,7 @@ export interface ScheduledMessage extends Listed {
 export interface Requeued {
   /** The number of dead letters that are ready for delivery again. */
   messages: number
-  /** How many of them are past their TTL. Only receivers with the option `expired` accept those. */
+  /** How many of them are so old that only receivers with the option `expired` accept them, by the nodes' estimate. */
   expired: number
 }
 

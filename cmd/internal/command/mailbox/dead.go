@@ -162,10 +162,9 @@ const deadRequeueHelp = `Moves dead letters back into their mailbox (redrive) an
 Give their numbers, or use --all. The messages keep their numbers. A message with an
 invalid seal is dead-lettered again immediately.
 
-Requeuing does not restart a message's TTL, because the sender sealed the expiry time into
-the message. If the TTL has already passed, ordinary receivers refuse the message, and you
-must receive it with "sealmq recv --expired". The command reports how many messages this
-affects.
+Receivers open a requeued message for 14 days beyond its TTL. If it is older, or if its
+sender chose a TTL below 14 days that has passed, they refuse it, and you must receive it
+with "sealmq recv --expired". The command reports how many messages this affects.
 
 The cluster deletes a requeued message when both its TTL and its dead-letter retention
 (dead-keep) have passed.`

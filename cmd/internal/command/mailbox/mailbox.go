@@ -259,7 +259,7 @@ mailboxes by these conditions:
   full           the mailbox rejects messages because of max-messages or max-bytes
   dead_growing   a message was dead-lettered within the last hour
   held_key       messages wait for a dead letter with the same ordering key, or for a
-                 requeued one that is past its TTL
+                 requeued one that is too old to open
   order_gap      within the last hour, a message expired or was dropped while its
                  ordering key had other messages
   keys_ending    the owner's keys expire within 10 days, or have expired, and then all

@@ -56,7 +56,7 @@ func NewNackCommand(a *cli.App) *cobra.Command {
 			switch {
 			case delay < 0 || delay > client.MaxDelay || delay > 0 && delay < time.Millisecond:
 				return fail.Usage("--delay %v: must be from 1ms to %v, or 0 for no delay", delay, client.MaxDelay)
-			case delay > 0:
+			case delay > 0, reject && cmd.Flags().Changed("delay"):
 				options = append(options, client.Delay(delay))
 			case release:
 				options = append(options, client.Release())
@@ -72,7 +72,8 @@ func NewNackCommand(a *cli.App) *cobra.Command {
 			})
 		},
 	}
-	c.Flags().DurationVar(&delay, "delay", 0, "redeliver after this delay (up to 12h) instead of immediately")
+	c.Flags().DurationVar(&delay, "delay", 0,
+		"redeliver after this delay, up to 12h (default: at once, or the mailbox's backoff with --reject)")
 	c.Flags().BoolVar(&reject, "reject", false,
 		"count a failure; a message is dead-lettered at the mailbox's failure limit (default 20)")
 	c.Flags().BoolVar(&final, "final", false, "move the messages to the dead-letter queue immediately")

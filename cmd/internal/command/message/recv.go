@@ -47,9 +47,9 @@ can be delivered.
 Of the messages with one ordering key, recv gets the next only after the previous one is
 acknowledged. With --ack=false, it therefore prints one message of each key at a time.
 
-A pipe does not guarantee that a message is processed. A message counts as written as soon
-as it is in the pipe's buffer, which can hold many messages. If the reading program fails
-or exits, those messages are lost. For at-least-once processing, use "sealmq work".
+A pipe can hold many messages, which are lost if its reader fails. To write several
+messages into a pipe, you must therefore choose --ack or --ack=false. To process each
+message at least once, use "sealmq work".
 
 recv extends leases (visibility timeouts) while its output is blocked. With --ack=false,
 it prints up to --max-unacked messages and then waits for "sealmq ack" or "sealmq nack".
@@ -69,7 +69,7 @@ If there is no message, nothing is written to standard output. The exit code is 
 const recvExample = `  sealmq recv orders
   sealmq recv 'billing.>' --follow
   sealmq recv logs --follow --delimiter '\n' >>all.log
-  sealmq recv orders --follow -o json | jq -r .sender
+  sealmq recv orders --follow --ack -o json | jq -r .sender
   sealmq recv reports --max 100 --out inbox/`
 
 // NewRecvCommand returns the command "sealmq recv".
@@ -92,10 +92,10 @@ func NewRecvCommand(a *cli.App) *cobra.Command {
 		"append `TEXT`, such as '\\n' or '\\0', to each body that does not end with it")
 	f.BoolVar(&r.follow, "follow", false, "keep receiving until interrupted or until --max is reached")
 	f.BoolVar(&r.expired, "expired", false,
-		"also open messages that are past their TTL, such as old dead letters that were requeued")
+		"also open requeued messages that are too old for other receivers")
 	f.BoolVar(&r.exitEmpty, "exit-empty", false, "exit with code 10 if there was no message")
 	c.RunE = func(cmd *cobra.Command, args []string) error {
-		r.maxGiven = cmd.Flags().Changed("max")
+		r.maxGiven, r.ackGiven = cmd.Flags().Changed("max"), cmd.Flags().Changed("ack")
 		bounded := cmd.Flags().Changed("max-unacked")
 		if bounded && (r.ack || r.maxUnacked < 0) {
 			return fail.Usage("--max-unacked requires --ack=false and must not be negative")
@@ -118,6 +118,7 @@ type recv struct {
 	maxGiven    bool
 	wait, lease time.Duration
 	ack         bool
+	ackGiven    bool
 	outDir      string // --out
 	bodies      bodies
 	follow      bool
@@ -171,6 +172,11 @@ func (r *recv) applyFlags() error {
 	r.bodies.out, r.bodies.several = r.Out, r.left() > 1
 	if err := parse.CheckLease(r.lease); err != nil {
 		return err
+	}
+	if r.bodies.several && !r.ackGiven && r.outDir == "" && cli.IsPipe(r.Out.Stdout) {
+		return fail.WithHint(fail.Usage("standard output is a pipe, whose messages are lost if its reader fails"),
+			"to delete messages as they are written, add --ack. To acknowledge them yourself, add --ack=false. To "+
+				"process each at least once, use: sealmq work MAILBOX -- PROGRAM")
 	}
 	if r.outDir != "" {
 		if err := os.MkdirAll(r.outDir, 0o777); err != nil {

@@ -62,9 +62,8 @@ delivery. That command finds the message in SEALMQ_MESSAGE_STEP_ORIGIN.
 
 A program that exceeds --hard-time-limit is terminated with its child processes, and killed
 if it still runs after the --grace period. The exit codes 65 and 75 keep their meaning. Any
-other end is a failure, even exit code 0, and the worker continues. --time-limit differs in
-that exit code 0 still acknowledges the message. Use it only for a program that finishes its
-work after the signal. Without a limit, a program that hangs keeps its message.
+other end is a failure, even exit code 0, and the worker continues. Without a limit, a
+program that hangs keeps its message.
 
 Messages with the same ordering key (send --order-key) run one after another, whatever
 --concurrency is and however many workers there are. A message that is retried holds up
@@ -122,15 +121,13 @@ func NewWorkCommand(a *cli.App) *cobra.Command {
 	f.BoolVar(&w.reply, "reply", false, "send the program's standard output as the reply")
 	f.StringVar(&w.hardTimeLimit, "hard-time-limit", "none",
 		"terminate a program that runs for longer than this `TIME`, and fail its message")
-	f.StringVar(&w.timeLimit, "time-limit", "none",
-		"terminate a program that runs for longer than this `TIME`, but accept its exit code 0")
 	f.DurationVar(&w.grace, "grace", 20*time.Second,
 		"how long programs may continue after an interrupt, or after their time limit")
 	f.DurationVar(&w.later, "later", 30*time.Second, "retry delay after exit code 75, 100ms to 12h")
 	f.DurationVar(&w.lease, "lease", 0,
 		"visibility timeout: how long a crashed worker's messages stay leased, 1s to 12h (default: "+
 			"the mailbox's lease)")
-	f.BoolVar(&w.expired, "expired", false, "also handle requeued messages that are past their TTL")
+	f.BoolVar(&w.expired, "expired", false, "also handle requeued messages that are too old for other receivers")
 	f.BoolVar(&w.recordStderr, "record-stderr", false,
 		"add the last 400 bytes of a failed program's standard error to the message's last error")
 	f.BoolVar(&w.passCredentials, "pass-credentials", false,
@@ -142,7 +139,6 @@ type work struct {
 	*cli.App
 	concurrency         int
 	grace, later, lease time.Duration
-	timeLimit           string
 	hardTimeLimit       string
 	reply, expired      bool
 	passCredentials     bool
@@ -168,7 +164,7 @@ func (w *work) check() (err error) {
 	case w.later < 100*time.Millisecond || w.later > client.MaxDelay:
 		return fail.Usage("--later %v: must be from 100ms to %v", w.later, client.MaxDelay)
 	}
-	if w.limit, err = parseRunLimit(w.timeLimit, w.hardTimeLimit, w.grace); err != nil {
+	if w.limit, err = parseRunLimit(w.hardTimeLimit, w.grace); err != nil {
 		return err
 	}
 	if w.path, err = exec.LookPath(w.args[0]); err != nil {
@@ -279,11 +275,6 @@ func (w *work) handle(ctx context.Context, m *client.Message) error {
 			"the program's reply is larger than 1 MiB: make it write less, or make it send the result itself")
 	case exit != nil:
 		return w.verdictOf(exit, &stderr, false)
-	}
-	if p.overdue {
-		w.Out.Line(fmt.Sprintf("warning: %s: the program exceeded its time limit of %v, but its exit code 0 counts "+
-			"as a success. If the signal can leave its work unfinished, use --hard-time-limit instead of --time-limit",
-			aboutJob(m), w.limit.time))
 	}
 	if !reply {
 		return nil

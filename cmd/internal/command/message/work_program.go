@@ -57,8 +57,8 @@ func startJob(programs *program.Set, cmd *exec.Cmd) (*job, error) {
 
 // finish gives the program its input, and returns when none of its processes is left. exit is the result of
 // exec.Cmd.Wait. err says that exit means nothing: the body could not be read to its end, the reply has no end,
-// the success came after a hard limit, or ctx has ended. reply says that standard output is a reply, which may still be
-// on its way through a filter.
+// the success came after the time limit, or ctx has ended. reply says that standard output is a reply, which may
+// still be on its way through a filter.
 func (p *job) finish(ctx context.Context, body io.ReadCloser, reply bool, limit runLimit) (exit, err error) {
 	defer body.Close()
 	input := &watchedReader{from: body}
@@ -89,22 +89,21 @@ func (p *job) finish(ctx context.Context, body io.ReadCloser, reply bool, limit 
 		}
 		break
 	}
-	isCutOff := p.overdue && limit.isHard
 	switch {
 	case err != nil:
 		p.end(ctx.Err() != nil)
-	case exit == nil && isCutOff:
+	case exit == nil && p.overdue:
 		err = errLateSuccess
 	case exit == nil && reply:
 		err = p.stdout.awaitEnd(ctx, outputWithin)
 	}
-	if isCutOff {
+	if p.overdue {
 		p.KillSession()
 	}
 	p.Close()
 	p.stdin.Close()
 	drain := drainAfterSuccess
-	if exit != nil || isCutOff {
+	if exit != nil || p.overdue {
 		drain = drainAfterFailure
 	}
 	p.stdout.awaitEnd(ctx, drain)

@@ -72,7 +72,7 @@ func (o *command) runRelay(ctx context.Context, db *outbox.Database, config outb
 	if err != nil {
 		return err
 	}
-	defer c.Close()
+	defer c.CloseContext(ctx) // After a signal, the rows that are not confirmed stay in the outbox.
 	relay := outbox.NewRelay(db, c, config)
 	if probeAddress != "" {
 		listener, err := network.Listen(probeAddress)

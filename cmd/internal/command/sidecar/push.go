@@ -38,7 +38,7 @@ func (p *pushFlags) define(f *pflag.FlagSet) {
 		"up to `N` concurrent requests to each webhook")
 	f.DurationVar(&p.Timeout, "push-timeout", push.DefaultTimeout, "how long a webhook may take to answer")
 	f.StringVar(&p.maxBody, "push-max-body", "64MiB", "a message above this `SIZE` is not pushed, but dead-lettered")
-	f.BoolVar(&p.Expired, "push-expired", false, "also push requeued messages that are past their TTL")
+	f.BoolVar(&p.Expired, "push-expired", false, "also push requeued messages that are too old for other receivers")
 }
 
 // config returns the configuration that the flags describe. Package push checks the rest.

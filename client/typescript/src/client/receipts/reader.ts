@@ -9,6 +9,7 @@ import { asError, SealMQError } from '../error.js'
 import { consentOf, type Mailbox } from '../mailbox.js'
 import { Claim } from '../pins/names.js'
 import { noKey } from '../pins/newest.js'
+import { ageRuleOf } from '../recv/age.js'
 import type { Held } from '../recv/held.js'
 import type { Inbox, Kind } from '../recv/inbox.js'
 import { ASIDE_FOR, Refusal } from '../recv/refusal.js'
@@ -26,7 +27,7 @@ export class Receipts implements Kind<Receipt> {
 
   async open(inbox: Inbox, held: Held, { expired = false }: { expired?: boolean }): Promise<Receipt> {
     if (held.item.header.type === BODY_RECEIPT) return new Receipt(inbox, held, reportedIn(held.item.sealed))
-    const carrier = await inbox.opener.open(held.item, expired)
+    const carrier = await inbox.opener.open(held.item, ageRuleOf({ expired }))
     if (carrier.content.contentType !== SIGNED_ACK) {
       const detail = 'this receiver accepts only receipts, and the mailbox contains another message'
       const hint =

@@ -279,7 +279,7 @@ export class Browser {
   async #unseal(sealed: Sealed, stored: StoredMessage): Promise<Unsealed | SealMQError> {
     try {
       // A peek shows what is stored, even if it has expired. But retained messages must not outlive their TTL.
-      return await this.inbox.opener.open(sealed, !this.#replay && stored.state !== 'retained')
+      return await this.inbox.opener.open(sealed, this.#replay || stored.state === 'retained' ? 'exact' : 'any')
     } catch (e) {
       const { error, passes } = refusalOf(e, 1)
       if (passes) throw error

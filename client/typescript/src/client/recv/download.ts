@@ -111,7 +111,7 @@ export class Download extends Readable {
     if (!this.#belongs(piece.header, last)) throw this.#bad('is out of order or belongs to another upload')
     if (!this.#session.id.equals(piece.header.session)) await this.#accept(fetched.inits[0])
     // A piece lives as long as its message, whatever its header says.
-    const { body, largeBytes } = await this.#opener.unseal(this.#session, piece, true)
+    const { body, largeBytes } = await this.#opener.unseal(this.#session, piece)
     this.#left -= body.length
     if (largeBytes || !body.length || this.#left < 0 || last !== (this.#left === 0))
       throw this.#bad('does not match the length of the body')

@@ -14,6 +14,7 @@ import { awaitsOwner, sameOwner } from '../pins/newest.js'
 import { SIGNED_ACK, type Signer } from '../receipts/signer.js'
 import { ignore, within } from '../wait.js'
 import type { Tracer } from '../tracer.js'
+import { ageRuleOf, refuseOld } from './age.js'
 import { Download } from './download.js'
 import { Held } from './held.js'
 import { type Answer, askerOf, checkLease, Message, type Origin } from './message.js'
@@ -26,7 +27,10 @@ import type { Unsealed } from './unsealed.js'
 export interface LeaseOptions {
   /** The lease (visibility timeout) in ms, from 1,000 to 12 hours. Defaults to the mailbox's setting. */
   lease?: number
-  /** Also returns messages whose TTL has expired, such as old dead letters that were requeued. */
+  /**
+   * Also returns requeued dead letters that expired more than 14 days ago, or whose sender chose a TTL below 14 days
+   * that has passed.
+   */
   expired?: boolean
   /**
    * Also returns large messages, whose body must be read with `Message.stream`. Without this option, the client refuses
@@ -58,7 +62,7 @@ export interface Kind<T> {
 export const MESSAGES: Kind<Message> = {
   asks: [],
   async open(inbox, held, options) {
-    const unsealed = await inbox.opener.open(held.item, options.expired ?? false)
+    const unsealed = await inbox.opener.open(held.item, ageRuleOf(options))
     const { body, contentType, replyTo, largeBytes } = unsealed.content
     if (contentType === SIGNED_ACK) throw isReceipt()
     if (largeBytes && !options.large) throw tooLarge(largeBytes)
@@ -147,7 +151,10 @@ export class Inbox implements Origin {
     try {
       return await kind.open(this, held, options)
     } catch (e) {
-      const { error, verdict } = refusalOf(e, item.attempts)
+      const refusal = refusalOf(e, item.attempts)
+      // The limit on backdating is exact, so the message of a former key may be refused only for its age.
+      const old = refusal.error.code === 'key_changed' ? refuseOld(item.header, ageRuleOf(options)) : undefined
+      const { error, verdict } = old ?? refusal
       held.decide(verdict).catch(ignore)
       this.box.core.emit('refused', error, withJSON({ mailbox: this.box.name, seq: item.seq }))
       return error

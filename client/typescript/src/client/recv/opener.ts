@@ -1,6 +1,5 @@
 // Opens the messages of a mailbox, and checks who has sealed them.
 import {
-  CLOCK_SKEW,
   CompressionNotLoaded,
   type Content,
   EnvelopeError,
@@ -11,7 +10,6 @@ import {
   reasonOf,
 } from '../../envelope/index.js'
 import { EMPTY, isZero, sessionId, unhex } from '../../internal/bytes.js'
-import { MINUTE } from '../../internal/time.js'
 import { clearHeader, cutShared, encode, FLAG, linkOf, NACK, OPTION, type Option, option } from '../../wire/index.js'
 import { SealMQError } from '../error.js'
 import type { Keeper } from '../keys/keeper.js'
@@ -19,6 +17,7 @@ import { findKey } from '../keys/keyring.js'
 import type { Known, Mailbox } from '../mailbox.js'
 import { Claim, type Trust } from '../pins/names.js'
 import type { Recent } from '../recent.js'
+import { type AgeRule, refuseOld } from './age.js'
 import { ASIDE_FOR, Refusal } from './refusal.js'
 import { type Judged, Senders } from './senders.js'
 import { nack } from './settler.js'
@@ -62,14 +61,16 @@ export class Opener {
     this.box = keeper.box
   }
 
-  /** Opens a message. With `expired`, it also opens one whose TTL has expired. */
-  async open(item: Sealed, expired: boolean): Promise<Unsealed> {
+  /** Opens a message, and checks its age and its sender. */
+  async open(item: Sealed, age: AgeRule): Promise<Unsealed> {
     const id = item.header.session // the messages of a delivery share this buffer
     const found = this.#accepted.get(id) ?? this.sessions.get(this.#keyOf(id))
     const accepted = found && 'session' in found ? found : await this.#accept(item, found)
     this.#accepted.set(id, accepted)
     const { session, sender } = accepted
-    const content = await this.unseal(session, item, expired)
+    const content = await this.unseal(session, item)
+    const old = refuseOld(item.header, age, content.sent)
+    if (old) throw old
     const link = linkOf(item.header)
     if (content.largeBytes ? !link?.index || link.piece : link)
       throw new EnvelopeError('bad_seal', 'it is only one piece of a large message')
@@ -77,14 +78,14 @@ export class Opener {
     const { judged } = accepted
     let trust: Trust
     try {
-      trust = this.senders.accept(judged, { sender, item, content }, expired)
+      trust = this.senders.accept(judged, { sender, item, content }, age === 'any')
     } catch (refusal) {
       if (judged.outcome === refusal || !sender.principal) throw refusal
       // An import keeps the session ids, so the session may be remembered with the principal that it had before.
       const header = await this.#fetch(item)
       if (header.principal) throw refusal
       this.#accepted.set(id, await this.#accept(item, header))
-      return this.open(item, expired)
+      return this.open(item, age)
     }
     if (sender.name === this.box.core.self.name) await this.senders.acceptCopy(content)
     return { mailbox: this.box.name, item, content, session, sender, trust, signed: judged.signed, link }
@@ -136,15 +137,10 @@ export class Opener {
     throw refuseLostIdentity()
   }
 
-  async unseal(session: ReceiveSession, item: Pick<Sealed, 'header' | 'sealed'>, expired: boolean): Promise<Content> {
+  async unseal(session: ReceiveSession, item: Pick<Sealed, 'header' | 'sealed'>): Promise<Content> {
     const { header } = item
     if (header.epoch !== session.epoch)
       throw new EnvelopeError('bad_seal', 'the message and its session name different epochs')
-    const end = header.not_after_minutes * MINUTE
-    if (!expired && Date.now() > end + CLOCK_SKEW) {
-      const error = new SealMQError('expired', `the message expired at ${new Date(end).toISOString()}`)
-      throw new Refusal(error, nack(NACK.release, ASIDE_FOR)) // An attempt would turn it into a dead letter.
-    }
     const form = { signed: (header.flags & FLAG.signed) !== 0, padded: (header.flags & FLAG.padded) !== 0 }
     if (!form.signed && (this.known.record?.policy ?? 0) & POLICY.signed)
       throw new EnvelopeError('bad_seal', 'the message is unsigned, but the mailbox requires signatures')
