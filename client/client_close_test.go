@@ -42,8 +42,13 @@ func TestCloseStoresWhatASenderHasAccepted(t *testing.T) {
 			s.Send(t.Context(), []byte("x"))
 		}
 		succeeds(t, alice.Close())
-		if stored := surely(bob.Receive(t.Context(), "box", Max(1024))); len(stored) != 1000 {
-			t.Errorf("%d messages are stored", len(stored))
+		stored := 0
+		for more := true; more; {
+			messages := surely(bob.Receive(t.Context(), "box", Max(1024)))
+			stored, more = stored+len(messages), len(messages) > 0
+		}
+		if stored != 1000 {
+			t.Errorf("%d messages are stored", stored)
 		}
 	})
 }
@@ -51,6 +56,7 @@ func TestCloseStoresWhatASenderHasAccepted(t *testing.T) {
 func TestCloseWaitsOnlyForSenders(t *testing.T) {
 	withPair(t, func(t *testing.T, f *fakeCluster, _, bob *Client) {
 		printed := printedBy(bob)
+		mustCreate(t, bob, "empty")
 		f.onRequest(func(r *fakeRequest) fault { return fault{mute: r.t == wire.TypeSend} })
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
@@ -61,8 +67,8 @@ func TestCloseWaitsOnlyForSenders(t *testing.T) {
 		for name, call := range map[string]func() error{
 			"Send":    func() error { return errorOf(bob.Send(ctx, "box", nil)) },
 			"Fanout":  func() error { return errorOf(bob.Fanout(ctx, []string{"box"}, nil)) },
-			"Receive": func() error { return errorOf(bob.Receive(ctx, "box", Wait(time.Minute))) },
-			"Work":    func() error { return bob.Work(ctx, "box", idle) },
+			"Receive": func() error { return errorOf(bob.Receive(ctx, "empty", Wait(time.Minute))) },
+			"Work":    func() error { return bob.Work(ctx, "empty", idle) },
 			"pattern": func() error { return bob.Work(ctx, "*", idle) },
 			"a later Send of the sender": func() error {
 				time.Sleep(1100 * time.Millisecond)

@@ -589,7 +589,8 @@ func TestSignedMailbox(t *testing.T) {
 	if err := record.Verify(time.Now(), "signed"); err != nil {
 		t.Fatal(err)
 	}
-	forged := &resolved{Ref: known.Ref, Record: record, TTL: known.TTL, Incarnation: known.Incarnation}
+	forged := &resolved{Ref: known.Ref, Record: record, Signer: known.Signer, TTL: known.TTL,
+		Incarnation: known.Incarnation}
 	forger, err := openSendSession(alice.opts.Identity, forged, time.Now(), time.Hour)
 	if err != nil {
 		t.Fatal(err)

@@ -263,6 +263,8 @@ func (f *feed) runStream(ctx context.Context, conn *transport.Conn, first *wire.
 	conn.Enqueue((*patternLeave)(a))
 	select {
 	case <-a.ended:
+	case <-f.c.ctx.Done():
+		a.end(nil)
 	case <-time.After(transport.AnswerTimeout):
 		a.end(nil)
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
+	"github.com/sealmq/sealmq/client/internal/mailboxkeys"
 	"github.com/sealmq/sealmq/client/internal/transport"
 	"github.com/sealmq/sealmq/internal/sys/prefetch"
 	"github.com/sealmq/sealmq/wire"
@@ -199,7 +200,7 @@ const (
 	// joinersMost is how many mailboxes of a stream have their keys fetched at once.
 	joinersMost = 16
 	// A mailbox that cannot be read is tried again after a pause that doubles.
-	joinPauseFirst, joinPauseMost = time.Second, time.Minute
+	joinPauseFirst, joinPauseMost = time.Second, mailboxkeys.RetryAfter
 )
 
 // member is a mailbox that the node has found for a stream. The feed's lock guards all but inbox and id.

@@ -238,13 +238,30 @@ func (b *mailbox) usableSession(unixNano int64) *sendSession {
 		b.dropSession(s) // its key may have been lost with the cluster
 	}
 	usable, renew := s.usable(unixNano)
-	if !usable {
+	if !usable || b.dropIfBlocked(s, time.Unix(0, unixNano)) {
 		return nil
 	}
 	if renew && b.renewing.CompareAndSwap(false, true) {
 		b.startSessionRenewal()
 	}
 	return s
+}
+
+// dropIfBlocked drops a session if its owner is blocked in the pins, and reports whether it has. Opening the next one
+// then fails with the reason. The pins cannot refuse the client's own name.
+func (b *mailbox) dropIfBlocked(s *sendSession, now time.Time) bool {
+	pins := &b.c.opts.Pins.store
+	revision := pins.LocalRevision(now)
+	if s.pinsSeen.Load() == revision {
+		return false
+	}
+	if pin, _, _ := pins.Lookup(s.owner.Name); !pin.Blocked || s.owner.Name == s.sender.Name() {
+		s.pinsSeen.Store(revision)
+		return false
+	}
+	b.markOutdated(s.mailbox)
+	b.dropSession(s)
+	return true
 }
 
 // awaitSession returns the session to seal messages in. If there is none, it tries to open one until ctx is done.

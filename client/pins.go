@@ -111,8 +111,9 @@ func (p *Pins) AcceptKey(name, fingerprint string) (accepted Pin, err error) {
 }
 
 // Block refuses every key for a name, including successors of the pinned key, until you call [Pins.AcceptKey]. Use it
-// when a key may have been stolen. Sessions that this client has already opened to that identity remain in use until
-// they expire. A name without a pin gets one with a zero key, which [Pins.Remove] deletes again.
+// when a key may have been stolen. Running clients stop sending to that identity too. Other replicas that share a
+// [Storage] do so when they next load the pins, within an hour. A name without a pin gets one with a zero key, which
+// [Pins.Remove] deletes again.
 func (p *Pins) Block(name string) (blocked Pin, err error) { return p.store.Block(name) }
 
 // AllowEarlier consents to opening the messages that a key of a pinned name has stored before a time, although the key

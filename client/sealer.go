@@ -202,8 +202,9 @@ type sendSession struct {
 	incarnation uint64 // of the cluster when it was opened
 	form        envelope.Form
 	flags       wire.HeaderFlags
-	over        atomic.Bool // the mailbox no longer uses it: senders must ask for another
-	strict      bool        // the mailbox has order=strict
+	over        atomic.Bool   // the mailbox no longer uses it: senders must ask for another
+	strict      bool          // the mailbox has order=strict
+	pinsSeen    atomic.Uint64 // the revision of the pins at which the owner was last found not to be blocked
 	envelope.SendSession
 	mailbox wire.MailboxRef
 	owner   *pinstore.Claim

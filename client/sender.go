@@ -247,6 +247,9 @@ func (s *Sender) enqueue(ctx context.Context, p *Pending, now time.Time) error {
 			}
 			now = s.c.now() // it may have waited for keys
 		}
+		if s.box.dropIfBlocked(session, now) {
+			continue
+		}
 		s.sealing.Lock()
 		if err := s.sealer.seal(p, session, now); err != nil {
 			s.sealing.Unlock()

@@ -106,6 +106,28 @@ func TestDistrustedKeyNeedsConsent(t *testing.T) {
 	})
 }
 
+func TestBlockStopsARunningSender(t *testing.T) {
+	withPair(t, func(t *testing.T, f *fakeCluster, _, bob *Client) {
+		ctx, path, o := t.Context(), filepath.Join(t.TempDir(), "pins.toml"), f.options(t, "carol")
+		o.Pins = openPins(t, path)
+		carol, pins := connect(t, o), openPins(t, path)
+		s := carol.Sender("box")
+		for name, send := range map[string]func() error{
+			"Sender": func() error { return errorOf(s.Send(ctx, nil).Wait(ctx)) },
+			"Send":   func() error { return errorOf(carol.Send(ctx, "box", nil)) },
+			"Fanout": func() error { return errorOf(carol.Fanout(ctx, []string{"box"}, nil)) },
+		} {
+			succeeds(t, send())
+			surely(pins.Block("bob"))
+			time.Sleep(2 * time.Second)
+			if err := send(); !errs.Is(err, CodeKeyChanged) {
+				t.Errorf("%s to a blocked owner: %v", name, err)
+			}
+			surely(pins.AcceptKey("bob", bob.opts.Identity.Fingerprint()))
+		}
+	})
+}
+
 // A pin that moved to such a key would be newer than the statement for the true key, and would refuse that.
 func TestSuccessorOfAReplacedKeyMovesNoPin(t *testing.T) {
 	withSigned(t, func(t *testing.T, f *fakeCluster, p *signedPair) {

@@ -1,6 +1,7 @@
 package backend
 
 import (
+	"context"
 	"errors"
 	"log/slog"
 	"path/filepath"
@@ -222,6 +223,24 @@ func TestOutdatedKeyIsNotReadyAndNotTakenAgain(t *testing.T) {
 	b.ok(durable.Rename(former, b.cfg.IdentityFile))
 	harness.Eventually(b.T, "it warns of the rollback", func() bool { return len(warned) > 0 })
 	b.take(box, "waiting", 1)
+}
+
+func TestCloseWaitsForNoBatch(t *testing.T) {
+	b := newBench(t, clienttest.Options{}).as("shop", func(cfg *Config) { cfg.Timeout = time.Hour })
+	box := b.create("shop.jobs")
+	_, err := b.Send(t.Context(), box, nil)
+	b.ok(err)
+	b.cluster.Kill()
+	sender := b.Client().Sender(box)
+	b.conn.senders.put(box, sender)
+	results := make(chan []Result, 1)
+	go func() { results <- b.SendBatch(t.Context(), box, []Outgoing{{}}) }()
+	harness.Eventually(t, "the batch waits", func() bool { return sender.Buffered() > 0 })
+	ended, end := context.WithTimeout(t.Context(), 25*time.Second) // Client.Close would wait for 30 seconds.
+	defer end()
+	b.Backend.Close()
+	b.ok(ended.Err())
+	b.fails(client.CodeClosed, (<-results)[0].Err)
 }
 
 func TestDrain(t *testing.T) {

@@ -117,6 +117,17 @@ func (p *Store) Revision(now time.Time) uint64 {
 	return p.changes.Load()
 }
 
+// LocalRevision is like Revision, but does not load the pins from a Storage, which may hang.
+func (p *Store) LocalRevision(now time.Time) uint64 {
+	switch {
+	case p.carried != nil:
+		return p.changes.Load() + p.carried.host.LocalRevision(now)
+	case p.stored != nil:
+		return p.changes.Load()
+	}
+	return p.Revision(now)
+}
+
 // readPins calls read with the pins as they are now.
 func (p *Store) readPins(read func(*pinned)) error {
 	return p.applyRule(func(all *pinned) (pinChange, error) {

@@ -257,6 +257,14 @@ def test_dead_letters(shop, billing, box):
     assert [(m.state, m.message.text()) for m in billing.peek(box)] == [("ready", "a")]
 
 
+def test_a_reject_waits_for_the_backoff_unless_it_names_a_delay(shop, billing, box):
+    billing.ensure_mailbox(box, backoff=3600, backoff_max=3600)
+    shop.send(box, "a")
+    receive(billing, box).nack(fail=True, delay=0)
+    receive(billing, box).nack(fail=True)
+    assert [(m.state, m.failures) for m in billing.peek(box)] == [("delayed", 2)]
+
+
 def test_retry_now(shop, billing, box):
     assert billing.ensure_mailbox(box, delivery_rate="6000/m", max_leased=5).settings["delivery_rate"] == "100/s"
     shop.send_batch(box, ["a", "b", "c"])

@@ -122,6 +122,20 @@ test('a bad seal or a missing signature is dead at once', async (t) => {
   assert.deepEqual(await counts(bob, 'signed'), { dead: 2 })
 })
 
+test('a reject waits for the backoff unless it names a delay', async () => {
+  const box = await mailbox(1, '--set backoff=1h --set backoff-max=1h')
+  await (await next(bob, box)).reject({ delay: 0 })
+  await (await next(bob, box)).reject()
+  assert.deepEqual(await counts(bob, box), { delayed: 1 })
+})
+
+test('a block stops a running sender', async () => {
+  const [box, sender] = [await mailbox(), await cluster.client('wary')]
+  await sender.send(box, 'before')
+  await sender.pins.block('bob')
+  await assert.rejects(sender.send(box, 'after'), { code: 'key_changed' })
+})
+
 test('a life of 14 days opens for 14 days more, but not in a replay', async (t) => {
   const box = await mailbox()
   const day = 86_400_000

@@ -3,6 +3,8 @@
 
 export const LIFE_MAX: number = 34560000000 // schema.MaxTTLMillis
 export const USUAL_LIFE: number = 1209600000 // schema.DefaultTTLMillis
+export const LATE_OPENING = 1209600000 // schema.LateOpeningMillis
+export const LONG_LIFE = 1209240000 // schema.LongLifeMillis
 export const BATCH_MAX = 1024 // wire.BatchItems
 export const PULL_PARTS_MAX = 16 // wire.PullParts
 export const SESSIONS_MAX = 64 // wire.BatchSessions

@@ -131,8 +131,8 @@ export class TrustStore {
   }
 
   /**
-   * Refuses every key for a name, including successors of the pinned key, until you call `accept`. A client that is
-   * already sending to that identity continues until its session expires, within an hour. Restart it to stop at once.
+   * Refuses every key for a name, including successors of the pinned key, until you call `accept`. Running clients
+   * stop sending to it too. Other replicas that share a storage do so when they next load the pins, within an hour.
    * A name without a pin gets one without a key, which `remove` deletes again.
    */
   async block(name: string): Promise<PinInfo> {

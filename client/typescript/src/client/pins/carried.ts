@@ -33,6 +33,10 @@ export class UnsavedPins implements PinStore {
     }
   }
 
+  isBlocked(name: string): boolean {
+    return this.#all.pins.get(name)?.blocked ?? false
+  }
+
   async decide<T>(rule: Rule<T>): Promise<T> {
     const { changes, value, refusal } = askRule(this.#all, rule)
     applyChanges(this.#all, changes)
@@ -56,6 +60,10 @@ export class CarriedPins implements PinStore {
 
   get revision(): number {
     return this.#versions + this.#host.revision
+  }
+
+  isBlocked(name: string): boolean {
+    return this.#file.pins.get(name)?.blocked || this.#host.isBlocked(name)
   }
 
   /** Puts the pins of replaced credentials into use. If they are damaged, nothing changes. */

@@ -91,6 +91,10 @@ export class StoredPins implements PinStore {
     return performance.now() - this.#triedAt >= SECOND ? ++this.#revision : this.#revision
   }
 
+  isBlocked(name: string): boolean {
+    return this.#all.pins.get(name)?.blocked ?? false
+  }
+
   decide<T>(rule: Rule<T>): Promise<T> {
     return this.#turn.take(async () => {
       await this.#refresh()

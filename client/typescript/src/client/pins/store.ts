@@ -27,6 +27,8 @@ export interface PinStore {
   readonly revision: number
   /** Asks a rule, and returns its answer once its changes are stored. `patience` limits the wait for a lock. */
   decide<T>(rule: Rule<T>, patience?: number): Promise<T>
+  /** Whether a name is blocked. It answers at once, so it does not load the pins from a storage. */
+  isBlocked(name: string): boolean
   /** Resolves when all pins are stored for good. */
   sync(): Promise<void>
 }
@@ -101,17 +103,25 @@ export class Pins implements PinStore {
     this.#refresh()
   }
 
-  /** It looks at the files once a second. */
   get revision(): number {
-    if (performance.now() - this.#lookedAt >= SECOND && !this.#turn.busy) {
-      this.#lookedAt = performance.now()
-      try {
-        this.#refresh()
-      } catch {
-        this.#revision++ // the next decision reports it
-      }
-    }
+    this.#refreshIfDue()
     return this.#revision
+  }
+
+  isBlocked(name: string): boolean {
+    this.#refreshIfDue()
+    return this.#all.pins.get(name)?.blocked ?? false
+  }
+
+  /** It looks at the files once a second. */
+  #refreshIfDue(): void {
+    if (performance.now() - this.#lookedAt < SECOND || this.#turn.busy) return
+    this.#lookedAt = performance.now()
+    try {
+      this.#refresh()
+    } catch {
+      this.#revision++ // the next decision reports it
+    }
   }
 
   decide<T>(rule: Rule<T>, patience?: number): Promise<T> {

@@ -1,6 +1,6 @@
 // The part of a pattern's feed that one connection has for one mail group.
 import { hex } from '../../internal/bytes.js'
-import { MINUTE, SECOND } from '../../internal/time.js'
+import { SECOND } from '../../internal/time.js'
 import { type Decoded, type Fields, type MailboxRef, matches, NACK } from '../../wire/index.js'
 import type { Connection } from '../conn/connection.js'
 import { about, asError, isCode, SealMQError, unreachable, usual } from '../error.js'
@@ -12,7 +12,7 @@ import { type Lease, nack } from './settler.js'
 /** How many mailboxes have their keys fetched at once. */
 const JOINERS_MAX = 16
 /** A mailbox that cannot be read is tried again after a pause that doubles. */
-const [PAUSE_FIRST, PAUSE_MOST] = [SECOND, MINUTE]
+const [PAUSE_FIRST, PAUSE_MOST] = [SECOND, 10 * SECOND]
 
 /** What a stream needs of its feed. */
 export interface Pattern {

@@ -87,6 +87,8 @@ export class Sealer {
     const { hello, farApart } = this.box.core.nodes
     if (this.rules !== this.box.core.directory.revision) return false
     if (this.box.latest?.signer?.key !== this.known.signer?.key) return false
+    const owner = this.known.signer!.name // The pins cannot refuse the client's own name.
+    if (owner !== this.box.core.self.name && this.box.core.pins.isBlocked(owner)) return false
     // A new session compares the clocks again: the wrong one may have been corrected.
     if (farApart || this.known.incarnation !== hello.incarnation || this.#revision !== this.box.revision) return false
     return Date.now() < this.#until && this.#session.remaining > 2 * BATCH_MAX
