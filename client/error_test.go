@@ -364,7 +364,7 @@ func TestRefusedIsGivenBackFirst(t *testing.T) {
 func TestRequestThatAnOlderNodeDoesNotKnow(t *testing.T) {
 	e := errs.FromFailure(&wire.Failure{Code: wire.CodeUnsupported, Detail: "this node does not serve type_107"})
 	if text := e.Error(); !strings.Contains(text, "older version") || !strings.Contains(text, "backup_status") ||
-		!strings.Contains(e.Hint, "sealmq upgrade finish") {
+		!strings.Contains(e.Hint, "sealmq doctor") {
 		t.Error(text)
 	}
 }

@@ -60,7 +60,7 @@ func TestMailboxWithoutTheSQSRulesIsRefused(t *testing.T) {
 	_, received := bob.Receive(t.Context(), "box", SQSRules())
 	_, sent := alice.Send(t.Context(), "box", nil)
 	for name, err := range map[string]error{"describe": described, "receive": received, "send": sent} {
-		if !errs.Is(err, CodeUnsupported) || !strings.Contains(err.Error(), "sealmq upgrade finish") {
+		if !errs.Is(err, CodeUnsupported) || !strings.Contains(err.Error(), "sealmq doctor") {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
