@@ -48,3 +48,20 @@ func (m *MailboxCondition) QuotaReached() (bytes uint64) {
 	}
 	return bytes
 }
+
+// conditionGrowth is the option of a MailboxCondition that has the growth for which it is refused: a varint, bytes.
+const conditionGrowth = 24
+
+// SetRefusedGrowth reports that the mailbox refuses messages because it has grown while a disk is short of space.
+func (m *MailboxCondition) SetRefusedGrowth(bytes uint64) {
+	m.Options = m.Options.Set(conditionGrowth, codec.AppendUvarint(nil, bytes))
+}
+
+// RefusedGrowth returns by how much the mailbox has grown while a disk is short of space, if it refuses messages for
+// that reason. Otherwise it returns 0.
+func (m *MailboxCondition) RefusedGrowth() (bytes uint64) {
+	if !readOption(m.Options, conditionGrowth, func(r *codec.Reader) { bytes = r.Uvarint() }) {
+		return 0
+	}
+	return bytes
+}

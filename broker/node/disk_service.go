@@ -51,6 +51,14 @@ func (n *Node) FullVoter(group uint16) string {
 	return ""
 }
 
+// Tightness describes the tight disks among the voters of a group. While there is one, its mailboxes may hardly grow.
+func (n *Node) Tightness(group uint16) disks.Tightness {
+	if !n.disks.Space.AnyIsTight() {
+		return disks.Tightness{}
+	}
+	return n.disks.Space.TightnessOf(n.Placement(group).Voters)
+}
+
 // FullMember returns the name of a node whose disk makes any mail group refuse messages, or "" if there is none.
 func (n *Node) FullMember() string {
 	for _, g := range n.mail {

@@ -136,6 +136,9 @@ func (c *conn) buildSendCommand(command *machine.Send, m *wire.Send, u *mailboxA
 		return err
 	}
 	g, mb := done.group, u.mailbox
+	if err := c.admitGrowth(g, m, mb); err != nil {
+		return err
+	}
 	ceiling, err := c.admitUnderQuota(g, m, mb)
 	if err != nil {
 		return err

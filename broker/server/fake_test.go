@@ -14,6 +14,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/sealmq/sealmq/broker/internal/disks"
 	"github.com/sealmq/sealmq/broker/internal/machinetest"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
@@ -114,6 +115,8 @@ func (n *fakeNode) FullVoter(uint16) string {
 	}
 	return ""
 }
+
+func (n *fakeNode) Tightness(uint16) disks.Tightness { return disks.Tightness{} }
 
 // fakeGroup is a group that this node leads unless lost is true.
 type fakeGroup struct {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/quotas"
 	"github.com/sealmq/sealmq/broker/internal/receipts"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/storage"
@@ -249,7 +250,7 @@ func (g *mailGroup) mayImport(m *wire.Import, mb *storage.Mailbox) error {
 	if g.server.storageQuotas.IsFull(mb.Owner) {
 		return errQuota
 	}
-	return nil
+	return g.mayGrow(mb, quotas.ForOthers)
 }
 
 // addOpenGaps adds the gaps that no message follows yet to the description of a mailbox, which an export contains.

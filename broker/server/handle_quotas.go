@@ -15,6 +15,12 @@ var errQuota = &hinted{
 		"quota: sealmq quota ls",
 }
 
+var errGrowing = &hinted{
+	refusal(wire.CodeFull, "the mailbox keeps growing, and the disk of a node is short of space"),
+	"Let its receivers catch up, or free some space. The owner or an operator can see more: " +
+		"sealmq mailbox explain MAILBOX",
+}
+
 // handleQuotaSet sets or removes a storage quota. It admits only operators, because a service with the admin permission
 // could lift its own quota.
 func handleQuotaSet(r *request, m *wire.QuotaSet) (wire.Message, error) {
@@ -73,4 +79,30 @@ func (c *conn) admitUnderQuota(g *mailGroup, m *wire.Send, mb *storage.Mailbox) 
 		return 0, errQuota
 	}
 	return ceiling, err
+}
+
+// admitGrowth returns an error if a disk is tight, and a send would add to a mailbox that keeps growing.
+func (c *conn) admitGrowth(g *mailGroup, m *wire.Send, mb *storage.Mailbox) error {
+	if !g.growth.IsLimited() || len(m.Items) == 0 {
+		return nil
+	}
+	allowed := quotas.ForOthers
+	if linkOf(&m.Items[0].Header) != nil {
+		allowed = quotas.ForUploads
+	} else if c.principal == mb.Owner {
+		allowed = quotas.ForOwner
+	}
+	if err := g.mayGrow(mb, allowed); err != nil && !c.hasOnlyDuplicates(g, m, mb) {
+		return err
+	}
+	return nil
+}
+
+// mayGrow returns an error if a disk is tight, and a mailbox has grown by so many allowances.
+func (g *mailGroup) mayGrow(mb *storage.Mailbox, allowed quotas.Allowances) error {
+	err := g.growth.Admit(mb, allowed)
+	if errors.Is(err, quotas.ErrGrowing) {
+		return errGrowing
+	}
+	return err
 }

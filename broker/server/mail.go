@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/quotas"
 	"github.com/sealmq/sealmq/broker/internal/receipts"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
@@ -27,6 +28,7 @@ type mailGroup struct {
 	lastAcks  lastAcks
 	spared    sparedTries
 	pacing    pacing
+	growth    *quotas.Growth
 	writeOuts sharedWriteOut
 	deadlines *deadlines
 	outages   outages

@@ -82,6 +82,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/broker/internal/census"
+	"github.com/sealmq/sealmq/broker/internal/disks"
 	"github.com/sealmq/sealmq/broker/internal/names"
 	"github.com/sealmq/sealmq/broker/internal/question"
 	"github.com/sealmq/sealmq/broker/internal/quotas"
@@ -110,6 +111,7 @@ type Node interface {
 	LayoutVersion() uint64
 	MemberStatuses() []node.MemberStatus
 	FullVoter(group uint16) string
+	Tightness(group uint16) disks.Tightness
 	Placement(group uint16) storage.Placement
 	Holdings(member string) []node.Holding
 	OnDisk(live uint64) uint64

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/sealmq/sealmq/broker/internal/census"
+	"github.com/sealmq/sealmq/broker/internal/disks"
 	"github.com/sealmq/sealmq/broker/internal/names"
 	"github.com/sealmq/sealmq/broker/internal/question"
 	"github.com/sealmq/sealmq/broker/internal/quotas"
@@ -30,6 +31,7 @@ func (s *Server) createServices() {
 		forNames = append(forNames, namesGroup{g})
 		forStorage = append(forStorage, quotaGroup{g})
 		forMailboxes = append(forMailboxes, g)
+		g.growth = quotas.NewGrowth(quotaGroup{g})
 	}
 	s.names = names.New(s.node, namesControl{s.control}, forNames, names.Options{
 		Self: s.o.Node, Trusted: s.o.Trusted, Log: s.log, Repeated: s.repeated,
@@ -63,10 +65,12 @@ func (g namesGroup) FindAbsentSenders(ctx context.Context, senders [][16]byte) (
 	return q.absent, q.oldestImport, err
 }
 
-// quotaGroup implements [quotas.StorageGroup].
+// quotaGroup implements [quotas.StorageGroup] and [quotas.GrowthGroup].
 type quotaGroup struct{ *mailGroup }
 
 func (g quotaGroup) ConfirmedMillis() int64 { return confirmedNow(g) }
+
+func (g quotaGroup) Tightness() disks.Tightness { return g.server.node.Tightness(g.ID()) }
 
 func (g quotaGroup) DiscardUploads(command *machine.UploadDiscard, done func()) error {
 	return g.Propose(nil, node.NewCommand(command.Append, completion(func(*machine.Outcome, error) { done() })))
@@ -126,4 +130,8 @@ func (r censusReceiver) HasCredit() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.messages > 0 && r.bytes > 0
+}
+
+func (g censusGroup) FlagGrowth(c *wire.MailboxCondition, mb *storage.Mailbox) error {
+	return g.growth.FlagExceeded(c, mb)
 }

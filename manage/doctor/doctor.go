@@ -33,6 +33,7 @@ type Facts struct {
 	Unreachable error // why Status is nil
 	Outage      error // the first failed query that shows a group to be out of service
 	Troubled    *client.Survey
+	Growing     []client.Condition // mailboxes that are refused for their growth, the largest first
 	Blocks      []admin.Block
 	Keys        []admin.NodeKeys
 	Starts      map[string]string // by node: why the node would fail to restart

@@ -76,6 +76,7 @@ func (f *Facts) AskCluster(ctx context.Context, c *client.Client) {
 		Troubles: wire.KnownTroubles, By: wire.OrderAge, Limit: 100,
 	})
 	f.noteFailure("mailboxes", err)
+	f.askGrowing(ctx, c)
 	f.rehearseSends(ctx, c)
 	f.askOverdueStatements(ctx, c)
 }

@@ -52,6 +52,7 @@ var (
 	noLeader            = kind(Problem, "no_leader", "a group has no reachable leader")
 	notServed           = kind(Problem, "not_served", "the cluster does not serve this client")
 	diskFull            = kind(Problem, "disk_full", "a disk is nearly full, so all sends are refused")
+	mailboxesGrowing    = kind(Problem, "mailboxes_growing", "space is short, so growing mailboxes are refused")
 	clusterClosed       = kind(Problem, "cluster_closed", "the restored cluster is closed to services")
 	nodeStopped         = kind(Problem, "node_stopped", "the node on this host is not running")
 	nodeDown            = kind(Problem, "node_down", "a node is not responding")

@@ -18,12 +18,14 @@ func (d *diagnosis) checkMailboxes() {
 	if d.Troubled == nil {
 		return
 	}
+	d.checkGrowing()
 	counts := d.Troubled.Counts
 	explained := counts[wire.TroubleNoReceiver] + counts[wire.TroubleNoProgress] + counts[wire.TroubleNoKey]
 	described := map[string]int{} // the finding that is about one mailbox alone, by its name
 	for _, trouble := range slices.Sorted(maps.Keys(counts)) {
 		n := counts[trouble]
-		if n == 0 || trouble == wire.TroubleTooOld && (n == explained || n == counts[wire.TroubleHandedBack]) {
+		if n == 0 || trouble == wire.TroubleTooOld && (n == explained || n == counts[wire.TroubleHandedBack]) ||
+			trouble == wire.TroubleFull && n == uint64(len(d.Growing)) {
 			continue
 		}
 		name := trouble.Names()[0]
@@ -312,9 +314,13 @@ func (e *explanation) explainRefusedSends() {
 		e.addCause("sending_paused", true, "sending is paused", "sends are refused").
 			advise("sealmq mailbox set %s pause=none", e.Name)
 	}
+	grown := e.RefusedGrowth()
+	if grown > 0 {
+		e.explainRefusedGrowth(grown)
+	}
 	if quota := e.QuotaReached(); quota > 0 {
 		e.explainReachedQuota(quota)
-	} else if e.Troubles&wire.TroubleFull != 0 {
+	} else if e.Troubles&wire.TroubleFull != 0 && grown == 0 {
 		messages, limit := e.Ready+e.Leased+e.Delayed+e.Dead+e.Ordering().Behind, wire.SettingMaxMessages
 		if most := e.setting(limit); most == 0 || messages < most {
 			limit = wire.SettingMaxBytes
@@ -368,7 +374,9 @@ func (e *explanation) explainRefusedSends() {
 	}
 }
 
-// WithoutMailboxes deletes the findings that count unhealthy mailboxes.
+// WithoutMailboxes deletes the findings that count or name unhealthy mailboxes.
 func WithoutMailboxes(all []Finding) []Finding {
-	return slices.DeleteFunc(all, func(f Finding) bool { return f.ID == mailboxesInTrouble.ID })
+	return slices.DeleteFunc(all, func(f Finding) bool {
+		return f.ID == mailboxesInTrouble.ID || f.ID == mailboxesGrowing.ID
+	})
 }

@@ -283,10 +283,12 @@ var arrows = map[string][]string{
 	"broker/internal/peerrpc":               {"broker/layout", "broker/machine", "internal/backup", "raftlog"},
 	"broker/internal/question":              {"broker/internal/peerrpc"},
 	"broker/internal/question/questiontest": {"broker/internal/question"}, // only tests import it
-	"broker/internal/quotas":                {"broker/internal/background", "broker/internal/question", "wire"},
-	"broker/internal/receipts":              {"broker/internal/background", "broker/internal/question", "wire"},
-	"broker/internal/snapshot":              {"broker/internal/background", "broker/internal/peerrpc"},
-	"broker/layout":                         {"internal/human", "storage"},
+	"broker/internal/quotas": {
+		"broker/internal/background", "broker/internal/disks", "broker/internal/question", "wire",
+	},
+	"broker/internal/receipts": {"broker/internal/background", "broker/internal/question", "wire"},
+	"broker/internal/snapshot": {"broker/internal/background", "broker/internal/peerrpc"},
+	"broker/layout":            {"internal/human", "storage"},
 	"broker/machine": {
 		"internal/audit", "internal/lineage", "internal/schema", "internal/sys/prefetch", "storage",
 	},

@@ -43,6 +43,8 @@ type Group interface {
 	FindLastAck(mb *storage.Mailbox, nowMillis int64) wire.LastAck
 	// FindFailures returns the failed deliveries that this node has seen in a mailbox since its last ack.
 	FindFailures(*storage.Mailbox) Failures
+	// FlagGrowth adds to the condition of a mailbox that it has grown too much for a tight disk, if it has.
+	FlagGrowth(*wire.MailboxCondition, *storage.Mailbox) error
 }
 
 // Receiver is a pull or a subscription that waits for the messages of a mailbox.

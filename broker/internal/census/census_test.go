@@ -44,10 +44,12 @@ func newFakeGroup(t *testing.T) *fakeGroup {
 func (g *fakeGroup) ID() uint16       { return 1 }
 func (g *fakeGroup) NowMillis() int64 { return 1_800_000_000_000 }
 
-func (g *fakeGroup) ListReceivers(*storage.Mailbox) []Receiver            { return nil }
-func (g *fakeGroup) FindFailures(*storage.Mailbox) Failures               { return Failures{} }
-func (g *fakeGroup) FindLastAck(*storage.Mailbox, int64) wire.LastAck     { return wire.LastAck{} }
-func (g *fakeGroup) FindTroubles(*storage.Mailbox) (wire.Troubles, error) { return 0, nil }
+func (g *fakeGroup) ListReceivers(*storage.Mailbox) []Receiver { return nil }
+func (g *fakeGroup) FindFailures(*storage.Mailbox) Failures    { return Failures{} }
+
+func (g *fakeGroup) FlagGrowth(*wire.MailboxCondition, *storage.Mailbox) error { return nil }
+func (g *fakeGroup) FindLastAck(*storage.Mailbox, int64) wire.LastAck          { return wire.LastAck{} }
+func (g *fakeGroup) FindTroubles(*storage.Mailbox) (wire.Troubles, error)      { return 0, nil }
 
 func (g *fakeGroup) MustLead() error {
 	if g.lost.Load() {

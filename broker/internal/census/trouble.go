@@ -97,6 +97,9 @@ func (g *mailGroup) assessMailbox(rows storage.Reader, mb *storage.Mailbox, s *s
 		c.Troubles |= wire.TroubleFull
 	}
 	g.service.o.FlagQuota(&c, mb)
+	if err := g.FlagGrowth(&c, mb); err != nil {
+		return c, err
+	}
 	if s.Dead > 0 && millisBetween(max(front.DiedMillis, seen.diedAfter), now) < deadGrowsMillis {
 		c.Troubles |= wire.TroubleDeadGrowing
 	}

@@ -77,6 +77,37 @@ func TestAFullDiskReleasesItsReserveAndItsGroups(t *testing.T) {
 	}
 }
 
+// A period lasts while a disk stays tight, and a group has the smallest allowance of its voters.
+func TestTightnessFollowsTheDisks(t *testing.T) {
+	const least = 64_000
+	o, n := testOptions(), new(fakeNode)
+	o.Dir = t.TempDir()
+	o.DiskBytes = func(string) (int64, int64, error) { return 1 << 20, 1 << 20, nil }
+	space := New(n, o).Space
+	for i, step := range []struct {
+		freeOfB, freeOfC int64 // The disk of c is half as large.
+		want             Tightness
+	}{
+		{least * 5 / 4, least, Tightness{}},
+		{least*5/4 - 1, least, Tightness{1000, 2}},
+		{0, 0, Tightness{500, 2}},
+		{least * 5 / 4, 0, Tightness{500, 3}},
+		{least * 5 / 4, least, Tightness{}},
+		{least, least, Tightness{1000, 6}},
+	} {
+		n.reports = map[string]Report{
+			"b": {Usage: Usage{10 * least, step.freeOfB}}, "c": {Usage: Usage{5 * least, step.freeOfC}},
+		}
+		space.Check(t.Context())
+		if got := space.TightnessOf([]string{"a", "b", "c"}); got != step.want {
+			t.Errorf("step %d: %+v, not %+v", i, got, step.want)
+		}
+		if got := space.TightnessOf([]string{"a"}); got != (Tightness{}) {
+			t.Errorf("step %d: a group on a disk with room has %+v", i, got)
+		}
+	}
+}
+
 func TestReserveIsReleasedOnlyForAWriteThatNeedsIt(t *testing.T) {
 	o, free := testOptions(), int64(1<<19)
 	o.Dir = t.TempDir()

@@ -1,6 +1,7 @@
 package disks
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -17,7 +18,8 @@ import (
 // A group has no more room than the fullest disk of its voters. Every node tells the others how much of its disk is
 // free. While that is too little on any voter, the group refuses sends before anything is written, so clients know for
 // certain that the messages are not stored. Whatever makes room goes on: receiving, acknowledging, deleting and expiry.
-// Package bodies frees the space of the messages that have gone.
+// Package bodies frees the space of the messages that have gone. Shortly before that point, a disk is tight, and
+// package quotas refuses only the sends to mailboxes that keep growing.
 //
 // Other programs may take even the space that is left. Then the node sets a reserve free, and leads no group as long as
 // another node can.
@@ -39,6 +41,9 @@ type Space struct {
 	o    Options
 
 	publishedFull atomic.Pointer[map[string]bool] // full, for readers that take no lock; nil if that is empty
+
+	tight  atomic.Pointer[map[string]Tightness] // by node; nil if no disk is tight
+	checks uint64                               // only Check uses it
 
 	mu            sync.Mutex
 	own           Usage
@@ -72,6 +77,30 @@ func (s *Space) FullNodes() map[string]bool {
 		return *full
 	}
 	return nil
+}
+
+// Tightness describes a period in which one or more disks are tight. Its zero value means that none is.
+type Tightness struct {
+	AllowanceBytes uint64 // by how much each mailbox may grow in this period
+	Since          uint64 // the number of the first check that has found it
+}
+
+// AnyIsTight reports whether the disk of any node was tight at the last check. It takes no lock.
+func (s *Space) AnyIsTight() bool { return s.tight.Load() != nil }
+
+// TightnessOf returns the smallest allowance and the earliest beginning among the tight disks of some nodes.
+func (s *Space) TightnessOf(nodes []string) (all Tightness) {
+	tight := s.tight.Load()
+	if tight == nil {
+		return all
+	}
+	for _, node := range nodes {
+		if t, ok := (*tight)[node]; ok {
+			all = cmp.Or(all, t)
+			all = Tightness{min(all.AllowanceBytes, t.AllowanceBytes), min(all.Since, t.Since)}
+		}
+	}
+	return all
 }
 
 // ReservedBytes returns the size that the reserve had at the last measurement.
@@ -127,39 +156,67 @@ func (s *Space) reserveBytes(own Usage) int64 {
 // reservePath returns the path of the file that holds the reserved disk space.
 func (s *Space) reservePath() string { return filepath.Join(s.o.Dir, reserveFile) }
 
-// Check measures this node's disk, updates the set of nodes whose disks are nearly full, and maintains the
-// reserve. It is called every second.
+// Check measures this node's disk, updates the sets of nodes whose disks are tight or nearly full, and maintains the
+// reserve. One goroutine calls it every second.
 func (s *Space) Check(ctx context.Context) {
 	if err := s.Measure(); err != nil {
 		s.o.Repeated.Error("cannot monitor the free disk space", "err", err)
 		return
 	}
-	s.updateFullNodes(s.node.Reports())
+	usages := s.collectUsages()
+	s.updateTightNodes(usages)
+	s.updateFullNodes(usages)
 	s.maintainReserve(ctx)
 }
 
-// updateFullNodes finds out which disks are nearly full, and logs when that changes.
-func (s *Space) updateFullNodes(reports map[string]Report) {
-	s.mu.Lock()
-	before, own := s.full, s.own
-	s.mu.Unlock()
-	full := map[string]bool{}
+// nodeUsage is the usage of a member's disk.
+type nodeUsage struct {
+	node string
+	Usage
+}
+
+// collectUsages returns the usage of this node's disk, and of each other member that has reported it recently.
+func (s *Space) collectUsages() (all []nodeUsage) {
+	reports := s.node.Reports()
 	for _, m := range s.node.Members() {
-		d, known := own, true
-		if m.Node != s.o.Self {
-			var r Report
-			r, known = reports[m.Node]
-			d = r.Usage
+		if m.Node == s.o.Self {
+			all = append(all, nodeUsage{m.Node, s.Usage()})
+		} else if r, known := reports[m.Node]; known {
+			all = append(all, nodeUsage{m.Node, r.Usage})
 		}
+	}
+	return all
+}
+
+// updateTightNodes finds out which disks are tight.
+func (s *Space) updateTightNodes(usages []nodeUsage) {
+	s.checks++
+	tight := map[string]Tightness{}
+	for _, d := range usages {
+		if d.IsTight() {
+			tight[d.node] = Tightness{d.allowanceBytes(), cmp.Or(s.TightnessOf([]string{d.node}).Since, s.checks)}
+		}
+	}
+	if len(tight) > 0 {
+		s.tight.Store(&tight)
+	} else {
+		s.tight.Store(nil)
+	}
+}
+
+// updateFullNodes finds out which disks are nearly full, and logs when that changes.
+func (s *Space) updateFullNodes(usages []nodeUsage) {
+	before, full := s.FullNodes(), map[string]bool{}
+	for _, d := range usages {
 		switch {
-		case known && d.IsNearlyFull(before[m.Node]):
-			full[m.Node] = true
-			if !before[m.Node] {
+		case d.IsNearlyFull(before[d.node]):
+			full[d.node] = true
+			if !before[d.node] {
 				s.o.Log.Warn("disk is nearly full; sends are refused until space is freed",
-					"node", m.Node, "free_bytes", d.Free, "needed_bytes", d.MinFreeBytes())
+					"node", d.node, "free_bytes", d.Free, "needed_bytes", d.MinFreeBytes())
 			}
-		case before[m.Node] && known:
-			s.o.Log.Info("disk has enough free space again", "node", m.Node, "free_bytes", d.Free)
+		case before[d.node]:
+			s.o.Log.Info("disk has enough free space again", "node", d.node, "free_bytes", d.Free)
 		}
 	}
 	if len(full) > 0 {

@@ -1,5 +1,6 @@
 // Package quotas enforces the two limits of an owner that span all mail groups: the size of its messages, and the
-// number of its mailboxes. No group's state machine can do that, because each sees only its own mailboxes.
+// number of its mailboxes. No group's state machine can do that, because each sees only its own mailboxes. It also
+// limits the growth of mailboxes on a tight disk, which no state machine can see.
 //
 // # Storage
 //
@@ -14,18 +15,24 @@
 // [Mailboxes.Reserve] counts the mailboxes of all groups, and those that this node has proposed. It asks other nodes
 // only when a limit is near.
 //
+// # Growth
+//
+// While the disk of one of a group's voters is tight, [Growth.Admit] refuses the sends to mailboxes whose
+// unacknowledged bytes keep growing. The last space before all sends are refused is thus left to the other mailboxes.
+//
 // # Locks
 //
 // The set of full owners is immutable and is replaced atomically, so a send to any other owner takes no lock. Each
 // full owner has a lock for its reserve. [Mailboxes] has a lock for its reservations, and reads the counts of local
-// groups under it. No lock is held while another node is asked.
+// groups under it. Each [Growth] has a lock, which a send takes only on a tight disk. No lock is held while another
+// node is asked.
 //
 // # Invariants
 //
 //   - Both limits are approximate. An owner exceeds its storage quota by what is sent until the next sum, and the
 //     leaders of several groups can exceed the limit on mailboxes by those that are in flight.
 //   - A group that does not answer counts with its last sum of bytes, so an outage lifts no storage quota.
-//   - Nothing here is replicated. A new leader works everything out from the rows.
+//   - Nothing here is replicated. A new leader works everything out from the rows, and renews the allowances.
 package quotas
 
 import (

@@ -1,6 +1,7 @@
 package clustertest
 
 import (
+	"fmt"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -73,10 +74,16 @@ func (c *crowded) resumesWithin(d time.Duration) {
 	c.Logs.Errors(c.T)
 }
 
-// sendWithoutRefusal sends about 1 MB a second, and fails the test if a message finds the disk full.
+// sendWithoutRefusal sends about 1 MB a second, and fails the test if a message finds the disk full. It uses so many
+// mailboxes that none is refused for its growth.
 func (c *crowded) sendWithoutRefusal(bytes int) {
-	for range bytes / crowdedBytes {
-		Try(c.Owner.Send(c.T.Context(), c.boxes[1], make([]byte, crowdedBytes), client.FailFast())).In(c.T)
+	const perMailbox = 10
+	for i := range bytes / crowdedBytes {
+		box := fmt.Sprint("more", i/perMailbox)
+		if i%perMailbox == 0 {
+			c.Create(box)
+		}
+		Try(c.Owner.Send(c.T.Context(), box, make([]byte, crowdedBytes), client.FailFast())).In(c.T)
 		time.Sleep(50 * time.Millisecond)
 	}
 	c.resumesWithin(5 * time.Second)

@@ -32,7 +32,6 @@ func TestFullDisk(t *testing.T) { Simulate(t, testFullDisk) }
 func testFullDisk(t *testing.T) {
 	small, disk := simdisk.TempDir(t)
 	disk.SetCapacity(1 << 30)
-	disk.SetFree(1<<30/10 + 20<<20) // Other programs leave 20 MiB until less than a tenth is free.
 	c := StartCluster(t, 3, 1, func(o *broker.Options) {
 		if o.Node == "n3" {
 			o.DataDir = filepath.Join(small, "data")
@@ -42,21 +41,15 @@ func testFullDisk(t *testing.T) {
 	b := NewBoxes(t, c)
 	conn := c.Leading(t, "keeper", "keeper.idle")
 	s := NewSender(b.Idle)
-	full := false
-	for range 400 {
+	for range 80 {
 		m := s.Batch(Sealed(500_000))
-		reply := conn.Call(m)
-		if f, failed := reply.(*wire.Failure); failed && f.Code == wire.CodeFull {
-			full = true
-			break
-		}
-		b.Left[Results(t, reply, wire.CodeOK)[0].Seq] = m.Items[0].Sealed
-		time.Sleep(10 * time.Millisecond) // gives the nodes time: they look at disks every second
+		b.Left[Results(t, conn.Call(m), wire.CodeOK)[0].Seq] = m.Items[0].Sealed
 	}
-	if !full {
-		t.Fatalf("%d messages of half a megabyte were taken in", len(b.Left))
-	}
+	time.Sleep(5 * time.Second)     // The node relocates the backlog.
+	disk.SetFree(1<<30/10 - 10<<20) // Other programs leave less than a tenth, even with the reserve.
 	Eventually(t, "a node that is full", func() bool { return nodeState(c, t, "n3") == wire.NodeFull })
+	time.Sleep(3 * time.Second) // The leader gets the node's report.
+	Refused(t, conn.Call(s.Batch(Sealed(500_000))), wire.CodeFull)
 	Expect[*wire.Done](t, b.Call(t, &wire.MailboxDelete{Name: "keeper.busy", ID: b.Busy.ID}))
 	b.Take(t, len(b.Left))
 	roomAgain := func() {
