@@ -98,7 +98,7 @@ func TestRetryOrderAcrossTheRaise(t *testing.T) {
 				row := b.m.mailboxByID(boxID(1)).row
 				for value := range uint64(2) {
 					setting := storage.Setting{Number: SettingRetryOrder, Value: value}
-					mustEqual(t, "the mailbox has it", HasSettings(row, []storage.Setting{setting}, level), value == want)
+					mustEqual(t, "it has that", HasSettings(row, []storage.Setting{setting}, level), value == want)
 					listed := value == want && (want == turns || level >= levelRetryTurns)
 					mustEqual(t, "it is listed", slices.Contains(ReportedSettings(row, level), setting), listed)
 				}
