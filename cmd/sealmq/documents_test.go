@@ -126,7 +126,8 @@ func sampleDocuments() []api.Document {
 		}, true),
 		api.Deletion{
 			MessagesDeleted: api.MessagesDeletedOf("m", client.Deleted{Leased: []uint64{7}}), DryRun: true,
-			Selected: []api.SelectedMessage{{Seq: 7, State: client.StateLeased, StoredAt: at}}, Unopened: []api.Uint64{9},
+			Selected: []api.SelectedMessage{{Seq: 7, State: client.StateLeased, StoredAt: at}},
+			Unopened: []api.Uint64{9},
 		},
 		api.UploadsDiscarded{Kind: "UploadsDiscarded", Mailbox: "m", Uploads: 1, Missing: 2},
 		api.Cancelled{Kind: "Cancelled", Mailbox: "m", Messages: 1, Missing: 2, ByID: true},
