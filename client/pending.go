@@ -93,7 +93,7 @@ func (p *Pending) Wait(ctx context.Context) (Sent, error) {
 		select {
 		case <-p.batch.doneChannel():
 		case <-ctx.Done():
-			if sent, err := p.resultAtTimeout(ctx); err != nil {
+			if sent, err := p.checkEnded(ctx); err != nil {
 				return sent, err
 			}
 		}
@@ -120,8 +120,16 @@ func (p *Pending) callThen() {
 	p.noteReported()
 }
 
-// resultAtTimeout returns what Wait says when ctx has ended. The error is nil if the message has its result.
+// resultAtTimeout returns the result of the message, or else the error for a wait that ctx has ended.
 func (p *Pending) resultAtTimeout(ctx context.Context) (Sent, error) {
+	if sent, err := p.checkEnded(ctx); err != nil {
+		return sent, err
+	}
+	return p.sent, p.err
+}
+
+// checkEnded returns the error for a wait that ctx has ended, unless the message has its result.
+func (p *Pending) checkEnded(ctx context.Context) (Sent, error) {
 	s := p.batch.sender
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -173,3 +173,16 @@ func TestWarningsAboutTimes(t *testing.T) {
 		}
 	}
 }
+
+func TestReplayOpensNoMessageLate(t *testing.T) {
+	ann, sam := annAndSam(t)
+	sam.send("late")
+	ann.cluster.Advance(5 * oneDay)
+	noError(t, sure(ann.Receive(t.Context(), "box"))[0].Nack(t.Context(), client.Final()))
+	ann.cluster.Advance(11 * oneDay)
+	sure(ann.Requeue(t.Context(), "box", 1))
+	wantCode(t, ann.replay()[0].Err, client.CodeExpired)
+	if got := sure(ann.Receive(t.Context(), "box")); len(got) != 1 {
+		t.Errorf("a receiver gets %d messages", len(got))
+	}
+}
