@@ -83,3 +83,18 @@ func TestTroubles(t *testing.T) {
 	after(0, "") // stored long ago, and due only now
 	after(11, "no_receiver too_old")
 }
+
+func TestRemovedMessageIsNotTakenForAnAck(t *testing.T) {
+	n := newFakeNode(t)
+	_, dial := serve(t, n)
+	box, ada := n.boxOfThree(t), dial("ada")
+	n.millis.Add(13 * 60_000)
+	for _, when := range []string{"before", "after"} {
+		c := answer[*wire.MailboxCondition](ada, &wire.MailboxExplain{Name: "a.box"})
+		if c.Troubles != wire.TroubleNoReceiver|wire.TroubleTooOld {
+			t.Errorf("%s the removal, the troubles are %v", when, c.Troubles.Names())
+		}
+		first := machine.SeqRange{First: 1, Count: 1}
+		n.mail.apply(t, &machine.Purge{Principal: "ada", Mailbox: box.ID, States: machine.PurgeStates, Queued: first})
+	}
+}

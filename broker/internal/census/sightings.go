@@ -18,11 +18,12 @@ type sighting struct {
 }
 
 // addLastAck makes the times of acks independent of earlier looks. Those still count if the leader has forgotten the
-// last ack, or if the clock was set back since.
+// last ack, or if the clock was set back since. A look takes a purged or discarded message for an acknowledged one, so
+// no time may be later than the last ack.
 func (s *sighting) addLastAck(last wire.LastAck, now int64) {
-	s.quietSince = min(s.quietSince, last.Millis)
+	s.quietSince, s.ackedAfter = min(s.quietSince, last.Millis), min(s.ackedAfter, last.Millis)
 	if last.Seen && last.Millis <= now {
-		s.ackedAfter = max(s.ackedAfter, last.Millis)
+		s.ackedAfter = last.Millis
 	}
 }
 
