@@ -26,9 +26,6 @@ func principalOf(s tls.ConnectionState) (string, error) {
 	return name.Principal(), err
 }
 
-// monitorPrefix begins the principals that only read metrics. They never reach this server, but can be blocked.
-const monitorPrefix = "monitor/"
-
 // rightsCache caches a caller's permissions on mailboxes until the grants change.
 type rightsCache struct {
 	mu      sync.Mutex

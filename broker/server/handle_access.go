@@ -142,7 +142,7 @@ func encodeGrantAdd(r *request, add *machine.GrantAdd, m *wire.GrantAdd) (func([
 
 // checkSubject rejects a subject that no service can match. A grant to it would appear to allow something.
 func checkSubject(subject string) error {
-	if trimRolePrefix(subject) != subject {
+	if pki.TrimRole(subject) != subject {
 		return refusal(wire.CodeBadRequest,
 			"grants apply only to services and cannot change the permissions of %s", subject)
 	}
@@ -302,22 +302,10 @@ func mayAdministerLeader(r *request) error {
 // checkPrincipalName rejects a name that cannot be the principal of a certificate. Blocking it would appear to revoke
 // something.
 func checkPrincipalName(subject string) error {
-	if pki.CheckID(trimRolePrefix(subject)) != nil {
+	if pki.CheckPrincipal(subject) != nil {
 		return refusal(wire.CodeBadRequest, "%q is not a valid name for a service or an operator", subject)
 	}
 	return nil
-}
-
-// trimRolePrefix removes the prefix from the principal of an operator, a viewer, a monitor, an issuer or a person.
-func trimRolePrefix(principal string) string {
-	for _, prefix := range []string{
-		machine.OperatorPrefix, machine.ViewerPrefix, monitorPrefix, machine.IssuerPrefix, machine.PersonPrefix,
-	} {
-		if name, ok := strings.CutPrefix(principal, prefix); ok {
-			return name
-		}
-	}
-	return principal
 }
 
 // handleBlockRemove restores a principal's access.

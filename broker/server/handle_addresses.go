@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/ingress"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
@@ -69,7 +70,7 @@ func handleAddressChange(r *request, m *wire.AddressChange) (wire.Message, error
 // checkAddressSubject rejects a subject that no principal can match. Its rule would appear to restrict something.
 func checkAddressSubject(subject string) error {
 	switch {
-	case trimRolePrefix(subject) == subject:
+	case pki.TrimRole(subject) == subject:
 		return checkSubject(subject)
 	case strings.ContainsAny(subject, "*>"):
 		return refusal(wire.CodeBadRequest, "patterns match only services: name everybody else in full")

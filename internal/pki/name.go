@@ -26,6 +26,7 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"slices"
 	"strings"
 )
 
@@ -69,6 +70,18 @@ type Name struct {
 	Role    Role
 	ID      string
 }
+
+// TrimRole removes the prefix from the principal of an operator, a viewer, a monitor, an issuer or a person.
+func TrimRole(principal string) string {
+	role, id, ok := strings.Cut(principal, "/")
+	if ok && Role(role) != Node && slices.Contains(roles[Operator], Role(role)) {
+		return id
+	}
+	return principal
+}
+
+// CheckPrincipal checks that a text can be the principal of a client.
+func CheckPrincipal(principal string) error { return CheckID(TrimRole(principal)) }
 
 // CheckID checks that id has 1 to 64 characters from a-z, 0-9, '-', '_' and '.', and begins with a letter or digit.
 func CheckID(id string) error {
