@@ -90,9 +90,10 @@ func (f *Facts) askNodes(ctx context.Context, c *client.Client) {
 	f.Keys, err = admin.New(c).KeyStatus(ctx)
 	f.noteFailure("keys", err)
 	errs := make([]error, len(f.Status.Nodes))
+	mayRehearse := !isViewer(ctx, c)
 	var asked sync.WaitGroup
 	for i, n := range f.Status.Nodes {
-		if strings.HasPrefix(c.Principal(), "viewer/") { // Each report would leave a denial in the audit log.
+		if !mayRehearse { // Each report would leave a denial in the audit log.
 			f.Unchecked["next start of "+n.Node] = needsOperator
 		} else if n.Info != nil {
 			asked.Go(func() { _, errs[i] = admin.New(c).RehearseRestart(ctx, n.Node) })
@@ -114,6 +115,18 @@ func (f *Facts) askNodes(ctx context.Context, c *client.Client) {
 			f.noteFailure("next start of "+node, err)
 		}
 	}
+}
+
+// isViewer reports whether a client has the certificate or the account of a viewer.
+func isViewer(ctx context.Context, c *client.Client) bool {
+	name, isPerson := strings.CutPrefix(c.Principal(), "person/")
+	if !isPerson {
+		return strings.HasPrefix(name, "viewer/")
+	}
+	for account, err := range admin.New(c).Accounts(ctx, admin.AccountFilter{Name: name}) {
+		return err == nil && account.Role == admin.Viewer
+	}
+	return false
 }
 
 // noteFailure records that a query has failed, unless err is nil. what names its subject. The error goes to f.Unchecked
