@@ -1,10 +1,13 @@
 package ops
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/internal/human"
+	"github.com/sealmq/sealmq/internal/schema"
+	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -12,6 +15,7 @@ import (
 func WarnOfSettings(e Env, box client.Mailbox, asked []client.Setting) {
 	sayExcessOverLimits(e, box)
 	warnOfRetention(e, box)
+	warnOfBackoff(e, box)
 	// Nodes list retry-order=oldest only if they have stored it, which they cannot do below feature level 8.
 	oldest := client.RetryInTurnsSetting(false)
 	if slices.Contains(asked, oldest) && len(box.Settings) > 0 && !slices.Contains(box.Settings, oldest) {
@@ -54,5 +58,29 @@ func warnOfRetention(e Env, box client.Mailbox) {
 			"sealmq mailbox set %[1]s ttl=TIME", box.Name)
 	case keep == 0 && values[wire.SettingKeepMessages]+values[wire.SettingKeepBytes] > 0:
 		e.Say("%s retains nothing: keep-messages and keep-bytes only limit keep=TIME", box.Name)
+	}
+}
+
+// CheckBackoff returns an error if the backoff of a mailbox, after some changes, is above its maximum. The nodes accept
+// that, and every retry then waits for the maximum.
+func CheckBackoff(box client.Mailbox, changes ...client.Setting) error {
+	box.Settings = slices.Concat(box.Settings, changes)
+	values := mapSettings(box)
+	find := func(id wire.Setting) client.Setting {
+		declared, _ := schema.ByNumber(uint8(id))
+		return client.Setting{Setting: id, Value: cmp.Or(values[id], declared.Default)}
+	}
+	if first, most := find(wire.SettingBackOff), find(wire.SettingBackOffMost); first.Value > most.Value {
+		return fail.Usage("%v is above %v, which limits every retry delay. Change both", first, most)
+	}
+	return nil
+}
+
+// warnOfBackoff warns of a backoff that the mailbox's maximum cuts short.
+func warnOfBackoff(e Env, box client.Mailbox) {
+	// A maximum below the default backoff does what its user wants.
+	declared, _ := schema.ByNumber(uint8(wire.SettingBackOff))
+	if err := CheckBackoff(box); err != nil && mapSettings(box)[wire.SettingBackOff] > declared.Default {
+		e.Say("%v: sealmq mailbox set %s backoff=TIME backoff-max=TIME", err, box.Name)
 	}
 }
