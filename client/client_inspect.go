@@ -348,6 +348,9 @@ type SurveyOptions struct {
 	Troubles wire.Troubles // only mailboxes with at least one of these problems; 0 selects all
 	By       wire.Order    // sort order; by name by default
 	Limit    int           // maximum number of mailboxes to return, from 1 to 1,024
+	// OneByOne asks about each mailbox that the client may list, and does not first try to survey whole groups. A
+	// client without the stat permission on ">" thus causes no refusal in the audit log.
+	OneByOne bool
 }
 
 // Survey is the result of [Client.SurveyMailboxes].
@@ -364,6 +367,9 @@ func (c *Client) SurveyMailboxes(ctx context.Context, o SurveyOptions) (*Survey,
 	ctx, stop := pace.WithDeadline(ctx)
 	defer stop()
 	o.Limit = min(max(o.Limit, 1), wire.PageItems)
+	if o.OneByOne {
+		return c.surveyListed(ctx, o)
+	}
 	s, err := c.surveyAll(ctx, o)
 	if errs.Is(err, CodePermissionDenied) {
 		return c.surveyListed(ctx, o)

@@ -161,7 +161,7 @@ func (s *site) account(name string) *account.Account {
 	return get(s.pages.Accounts.Read(s.t.Context(), name))
 }
 
-// browser keeps cookies, and follows no redirect.
+// browser keeps cookies. The only redirect that it follows is the one to the reason for a failed sign-in.
 type browser struct {
 	*site
 	client http.Client
@@ -211,6 +211,9 @@ func (b *browser) do(method, path string, form url.Values) answer {
 	}
 	response := get(b.client.Do(r))
 	defer response.Body.Close()
+	if next, err := response.Location(); err == nil && next.Query().Has("problem") {
+		return b.get(next.RequestURI())
+	}
 	return answer{response, b.t, string(get(io.ReadAll(response.Body)))}
 }
 

@@ -4,6 +4,7 @@ import (
 	"encoding/base32"
 	"fmt"
 	"net/http"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -122,7 +123,7 @@ func TestGuessingIsDelayedAndLocksNobodyOut(t *testing.T) {
 
 	// A name that does not exist gets the same answers.
 	stranger := s.browser().at("198.51.100.1")
-	ids := map[string]bool{}
+	ids, formIDs := map[string]bool{}, regexp.MustCompile(`name="once" value="\w+"`)
 	for i := range 7 {
 		known, unknown := stranger.try("ann", "guess", s.wrongCode(seed)), stranger.try("bob", "guess", "123456")
 		for _, a := range []*answer{&known, &unknown} {
@@ -131,7 +132,7 @@ func TestGuessingIsDelayedAndLocksNobodyOut(t *testing.T) {
 				t.Fatalf("try %d repeats an id, which can tell the names apart", i)
 			}
 			ids[id] = true
-			a.body = strings.ReplaceAll(a.body, id, "")
+			a.body = formIDs.ReplaceAllString(strings.ReplaceAll(a.body, id, ""), "")
 		}
 		if known.StatusCode != unknown.StatusCode || known.body != strings.ReplaceAll(unknown.body, `"bob"`, `"ann"`) {
 			t.Fatalf("try %d tells the names apart:\n%s\n%s", i, known.text(), unknown.text())

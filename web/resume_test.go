@@ -33,7 +33,7 @@ func sampleOf(t *testing.T, f page.Field) string {
 	first, _, _ := strings.Cut(strings.TrimPrefix(f.Expected, "one of "), ",")
 	for _, value := range []string{
 		"a/b:c@d *>", "a/b", "10.0.0.0/8", "shop", "7", "A", "a=b", "1-2", "0123456789abcdef",
-		"2020-01-31T18:00", first, strings.Repeat("k", 43),
+		"2020-01-31T18:00", "/nodes?q=a", first, strings.Repeat("k", 43),
 	} {
 		if len(value) <= f.Max && f.Valid(value) {
 			return value
@@ -59,7 +59,8 @@ func TestEveryRouteKeepsItsDestination(t *testing.T) {
 				path = strings.Replace(path, variable, value, 1)
 			case f.Name != "invitation": // An invitation replaces the session.
 				sent.Set(f.Name, value)
-				isDraft := route.Method == http.MethodPost && strings.HasPrefix(path, "/inbox") && f.Name != "to"
+				isDraft := route.Method == http.MethodPost && strings.HasPrefix(path, "/inbox") && f.Name != "to" &&
+					f.Name != "back"
 				if f.Kind == page.Closed && f.Name != "confirm" && !isDraft {
 					want.Set(f.Name, value)
 				}

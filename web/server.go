@@ -128,6 +128,7 @@ func (s *Server) assemble(own *issuer.Issuer, files webconfig.Files, o Options) 
 	}
 	s.site, err = page.New(page.Config{
 		Hosts: []string{c.Site().Host}, HTTPS: c.Site().Scheme == "https", Inspect: s.firewall.Inspect, Log: s.log,
+		SessionCookie: s.pages.SessionCookie(),
 		Visitor: func(r *http.Request) (netip.Addr, netip.Prefix) {
 			address := firewall.Address(r)
 			return address, firewall.Network(address)

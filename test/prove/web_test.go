@@ -62,6 +62,9 @@ func (w website) postForm(path string, form url.Values, status int) string {
 	must(w.t, err)
 	defer response.Body.Close()
 	page, err := io.ReadAll(response.Body)
+	if strings.HasPrefix(strings.TrimPrefix(response.Header.Get("Location"), w.url), "/signin") {
+		w.t.Fatalf("%s leads back to the sign-in", path)
+	}
 	if err != nil || response.StatusCode != status {
 		w.t.Fatalf("%s: %s %s %v", path, response.Status, page, err)
 	}

@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/web/page"
@@ -17,7 +18,7 @@ type action struct {
 	name   string
 	need   right
 	fields []page.Field
-	back   func(*visit) string // the path of the page that has its form
+	home   func(*visit) string // the path of the page that has its form
 	// plan describes what the action would do with the visit's fields. It changes nothing.
 	plan func(*visit) (*plan, error)
 }
@@ -34,18 +35,25 @@ type plan struct {
 	Recent  bool   // it needs a recent sign-in
 	Type    string // if it is set, it must be typed to confirm
 
+	Danger      string // a warning that it takes the person's own access away
+	endsSession bool   // no later page may be shown to this session
+
 	// run returns what has happened.
 	run func(context.Context) (*notice, error)
 }
 
 // confirmField has the value yes, or [plan.Type].
-var confirmField = page.Match("confirm", 255, `[A-Za-z0-9 ._-]+`, "a name")
+var confirmField = page.Match("confirm", 255, `[A-Za-z0-9 ._-]+`, "a name").Typed()
+
+// cancelField leads back to the form, with what was entered.
+var cancelField = page.Enum("cancel", "yes")
 
 func (c *Console) actionRoutes(a action) []page.Route {
 	path := "/do/" + a.name
+	a.fields = append(slices.Clip(a.fields), backField)
 	return []page.Route{
-		c.get(path, a.need, a.ask, a.fields...),
-		page.Post(path, c.handler(a.need, actWithin, a.do), append(slices.Clip(a.fields), confirmField)...),
+		c.get(path, a.need, a.ask, append(slices.Clip(a.fields), cancelField)...),
+		c.route(page.Post(path, nil, append(slices.Clip(a.fields), confirmField)...), a.need, actWithin, a.do),
 	}
 }
 
@@ -73,21 +81,26 @@ func (a action) arguments(v *visit) url.Values {
 
 // prepare returns the plan, or nil if it has answered the request.
 func (a action) prepare(v *visit) (*plan, error) {
+	if v.mistake != nil && v.mistake.Field != confirmField.Name {
+		return nil, a.finish(v, nil, v.mistake)
+	}
+	if err := v.needQuorum(); err != nil {
+		return nil, a.finish(v, nil, err)
+	}
 	p, err := a.plan(v)
 	if err != nil {
 		return nil, a.finish(v, nil, err)
 	}
 	if (p.Recent || p.Destroy) && v.SignInAgain != "" {
-		separator := "?"
-		if strings.Contains(v.SignInAgain, "?") {
-			separator = "&"
-		}
-		return nil, v.Redirect(v.SignInAgain + separator + "next=" + url.QueryEscape(v.Destination(v.Path())))
+		return nil, v.Redirect(addQuery(v.SignInAgain, "next", v.Destination(v.Path())))
 	}
 	return p, nil
 }
 
 func (a action) ask(v *visit) error {
+	if v.Get(cancelField.Name) != "" {
+		return v.redirectWith(&notice{form: form{action: a.name, entered: v.Entered()}}, v.OriginURL(a.home(v)))
+	}
 	p, err := a.prepare(v)
 	if p == nil {
 		return err
@@ -98,7 +111,11 @@ func (a action) ask(v *visit) error {
 		Line          string
 		Target, Leave string
 		Arguments     url.Values
-	}{v, p, v.Command(p.Args...), v.Site.Link("/do/" + a.name), v.Site.Link(a.back(v)), a.arguments(v)})
+		Confirmation  form
+	}{
+		v, p, v.Command(p.Args...), v.Site.Link("/do/" + a.name), a.question(v, cancelField.Name, "yes"),
+		a.arguments(v), v.Form(a.name),
+	})
 }
 
 func (a action) do(v *visit) error {
@@ -106,49 +123,71 @@ func (a action) do(v *visit) error {
 	if p == nil {
 		return err
 	}
-	switch typed := strings.TrimSpace(v.Get(confirmField.Name)); {
+	switch typed := strings.TrimSpace(v.Entered().Get(confirmField.Name)); {
 	case (p.Asks || p.Destroy) && typed == "":
 		return v.Redirect(a.question(v))
-	case p.Type != "" && typed != p.Type:
-		n := &notice{Failed: true, Text: "You have typed another name. Nothing was changed."}
-		return v.Redirect(a.question(v, noticeField.Name, v.console.notices.put(n, v.Name)))
+	case p.Type != "" && typed != p.Type, v.mistake != nil:
+		wrong := mistake(confirmField.Name, "This is another name. Nothing was changed.")
+		return v.redirectWith(&notice{form: form{a.name, v.Entered(), wrong}}, a.question(v))
 	}
+	v.RememberAnswer()
+	n, err := p.carryOut(v)
+	v.console.lists.expire()
+	if err != nil {
+		return a.finish(v, n, err)
+	}
+	n.Command = v.Command(p.Args...)
+	if p.endsSession {
+		n.Warnings = append(v.warnings, p.Danger)
+		v.Frame.Nav, v.Frame.User = nil, ""
+		return v.showOutcome(n, nil)
+	}
+	return a.finish(v, n, nil)
+}
+
+// carryOut runs a plan, and gives up if the cluster loses its quorum.
+func (p *plan) carryOut(v *visit) (*notice, error) {
 	// Closing the browser's tab must not leave the action half done.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(v.ctx), actWithin)
 	defer cancel()
+	var watching sync.WaitGroup
+	var lost bool
+	watching.Go(func() {
+		lost = v.watchQuorum(ctx)
+		cancel()
+	})
 	n, err := p.run(ctx)
-	v.console.lists.expire()
-	if err == nil {
-		n.Command = v.Command(p.Args...)
+	cancel()
+	watching.Wait()
+	if err != nil && lost {
+		return n, errQuorumLost
 	}
-	return a.finish(v, n, err)
+	return n, err
 }
 
-// finish returns to the page of the action's form, with a notice.
+// finish returns to the page on which the action began, with a notice. If there is an error, n is nil or says what was
+// done before it.
 func (a action) finish(v *visit, n *notice, err error) error {
 	if err != nil {
-		e, ok := errors.AsType[*page.Error](explain(err))
-		if !ok {
+		failure := noticeOf(err)
+		if failure == nil {
 			return err
 		}
-		if n != nil { // what was done before the failure
-			e.Hint += "\n" + n.Text
+		if n != nil {
+			failure.Hint += "\n" + n.Text
 		}
-		n = &notice{Failed: true, Text: e.Error(), Hint: e.Hint, typed: v.Values}
+		n = failure
+		n.form = form{action: a.name, entered: v.Entered()}
+	}
+	path, _, _ := strings.Cut(v.Origin(a.home(v)), "?")
+	if m, ok := errors.AsType[*page.Mistake](err); ok && path == a.home(v) {
+		n.form.Mistake, n.Hint = m, "Correct the marked field."
 	}
 	n.Warnings = v.warnings
-	return v.Redirect(v.Site.Link(a.back(v), noticeField.Name, v.console.notices.put(n, v.Name)))
+	return v.redirectWith(n, v.OriginURL(a.home(v)))
 }
 
-// done returns the result of an action that is a single request.
-func done(text string, err error) (*notice, error) {
-	if err != nil {
-		return nil, err
-	}
-	return &notice{Text: text}, nil
-}
-
-// invalid returns an error about what the user has entered.
+// invalid returns an error about a request that no field can correct.
 func invalid(format string, args ...any) error {
 	return &fail.Error{Exit: fail.ExitUsage, Message: fmt.Sprintf(format, args...)}
 }

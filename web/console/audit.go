@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strconv"
@@ -21,7 +22,7 @@ func (c *Console) auditRoutes() []page.Route {
 	route := func(path string, acts []string, access bool, fields ...page.Field) page.Route {
 		acts = slices.Sorted(slices.Values(acts))
 		return c.get(path, readAccess, func(v *visit) error { return showEvents(v, acts, access) }, append(fields,
-			principalField("by"), searchField("mailbox"), page.Enum("act", acts...), beforeField,
+			principalField("by").Typed(), searchField("mailbox"), page.Enum("act", acts...), beforeField,
 			timeField("from"), timeField("until"))...)
 	}
 	return []page.Route{
@@ -35,6 +36,7 @@ const minuteLayout = "2006-01-02T15:04"
 
 func timeField(name string) page.Field {
 	return page.Field{Name: name, Max: len(minuteLayout), Expected: "a time since 1970, such as 2027-01-31T18:00",
+		IsTyped: true,
 		Valid: func(s string) bool {
 			t, err := time.Parse(minuteLayout, s)
 			return err == nil && t.Unix() >= 0
@@ -42,11 +44,11 @@ func timeField(name string) page.Field {
 }
 
 // auditPeriod returns the period of the filter, which includes its last minute.
-func (v *visit) auditPeriod() (p ops.Period, _ error) {
+func (v *visit) auditPeriod() (p ops.Period, _ *page.Mistake) {
 	p.From, _ = time.Parse(minuteLayout, v.Get("from")) // An empty field gives the zero time.
 	if until, err := time.Parse(minuteLayout, v.Get("until")); err == nil {
 		if until.Before(p.From) {
-			return p, invalid("the period ends before it begins")
+			return p, mistake("until", "The period ends before it begins.")
 		}
 		p.Until = until.Add(time.Minute)
 	}
@@ -75,10 +77,8 @@ func showEvents(v *visit, acts []string, access bool) error {
 
 		NamesMissing bool // only the whole name of a mailbox is found
 	}{visit: v, Access: access, Acts: acts}
-	period, err := v.auditPeriod()
-	if err != nil {
-		return err
-	}
+	period, wrong := v.auditPeriod()
+	v.mistake = cmp.Or(v.mistake, wrong)
 	chains, err := v.openChains(access)
 	if err != nil {
 		return err
@@ -88,6 +88,9 @@ func showEvents(v *visit, acts []string, access bool) error {
 	}
 	if d.Group = int(min(v.Number("group"), uint64(len(chains)))); d.Group > 0 {
 		chains = chains[d.Group-1 : d.Group]
+	}
+	if v.mistake != nil {
+		return v.show("audit", "Audit log", d)
 	}
 	q, complete := v.auditQuery()
 	d.NamesMissing = !complete

@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/sealmq/sealmq/client"
@@ -195,14 +197,21 @@ func showBackups(v *visit) error {
 
 var backupActions = []action{
 	{"backup", operate, []page.Field{page.Enum("full", "yes")}, to("/backups"), planBackup},
-	{"cancel-backup", operate, nil, to("/backups"), func(v *visit) (*plan, error) {
-		return &plan{Verb: "Stop", Object: "the running backup", Args: []string{"backup", "cancel"}, Asks: true,
-			Effects: []string{"The next backup reuses what was already uploaded."},
-			run: func(ctx context.Context) (*notice, error) {
-				_, err := v.admin().CancelBackup(ctx)
-				return done("The cluster has been told to stop the backup.", err)
-			}}, nil
-	}},
+	{"cancel-backup", operate, nil, to("/backups"), planCancelBackup},
+}
+
+func planCancelBackup(v *visit) (*plan, error) {
+	if b, err := v.admin().Backups(v.ctx); err != nil {
+		return nil, err
+	} else if b.Run.Node == "" {
+		return nil, unchanged("No backup is running.")
+	}
+	return &plan{Verb: "Stop", Object: "the running backup", Args: []string{"backup", "cancel"}, Asks: true,
+		Effects: []string{"The next backup reuses what was already uploaded."},
+		run: func(ctx context.Context) (*notice, error) {
+			_, err := v.admin().CancelBackup(ctx)
+			return done("The cluster has been told to stop the backup.", err)
+		}}, nil
 }
 
 func planBackup(v *visit) (*plan, error) {
@@ -218,12 +227,16 @@ func planBackup(v *visit) (*plan, error) {
 			running = true
 			stopWaiting()
 		}})
-		if err == nil {
+		switch {
+		case err == nil:
 			return done(fmt.Sprintf("Backup %d is complete.", b.Newest.Number), nil)
-		} else if running {
-			err = nil
+		case running:
+			return &notice{tone: pending, Text: "The backup has started.", Hint: "This page shows how it ends."}, nil
 		}
-		return done("The backup has started.", err)
+		if b, _ := v.admin().Backups(ctx); b != nil && b.Failure != "" && strings.Contains(err.Error(), b.Failure) {
+			return nil, &page.Error{Status: http.StatusConflict, Title: "The backup has failed", Text: b.Failure}
+		}
+		return nil, err
 	}
 	return p, nil
 }

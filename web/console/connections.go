@@ -23,7 +23,7 @@ var connectionList = listSpec[api.Connection]{
 }
 
 var closeConnection = action{
-	name: "close-connection", need: administer, back: to("/connections"), plan: planCloseConnection,
+	name: "close-connection", need: administer, home: to("/connections"), plan: planCloseConnection,
 	fields: []page.Field{whoField, page.Match("id", 96, `[!-~]+/[0-9a-f]+`, "a connection's id").Required()},
 }
 
@@ -73,5 +73,5 @@ func planCloseConnection(v *visit) (*plan, error) {
 				return done("Closed "+what+".", v.admin().CloseConnection(ctx, c.ID))
 			}}, nil
 	}
-	return nil, invalid("this connection has closed already, or its node does not answer")
+	return nil, unchanged("This connection has closed already, or its node does not answer.")
 }

@@ -11,6 +11,7 @@ package console
 import (
 	"context"
 	"embed"
+	"errors"
 	"net/http"
 	"slices"
 	"time"
@@ -27,8 +28,8 @@ var files embed.FS
 type Console struct {
 	session func(*page.Request) (*Session, error)
 
-	notices notices
-	survey  shared[*client.Survey]
+	notices page.Memory[*notice]
+	shown   page.Memory[*client.Message] // by digest, and without their bodies; see [answer]
 	names   shared[map[[16]byte]string]
 	lists   *sharedLists
 	reports map[Role]*shared[*report.Report] // a viewer cannot make all checks
@@ -38,7 +39,7 @@ type Console struct {
 // the request or return an error.
 func New(session func(*page.Request) (*Session, error)) *Console {
 	c := &Console{session: session, lists: newSharedLists()}
-	c.survey.rest, c.names.rest = restOfRefreshed, restOfRequested
+	c.names.rest = restOfRequested
 	c.reports = map[Role]*shared[*report.Report]{Operator: {rest: restOfRequested}, Viewer: {rest: restOfRequested}}
 	return c
 }
@@ -60,7 +61,7 @@ func IsRefresh(r *page.Request) bool {
 
 // get returns the route of a page for those who have a right.
 func (c *Console) get(path string, need right, show func(*visit) error, fields ...page.Field) page.Route {
-	return page.Get(path, c.handler(need, readWithin, show), append(slices.Clip(fields), noticeField)...)
+	return c.route(page.Get(path, nil, append(slices.Clip(fields), noticeField)...), need, readWithin, show)
 }
 
 // The time limits of a page and of an action.
@@ -69,26 +70,47 @@ const (
 	actWithin  = 2 * time.Minute
 )
 
-func (c *Console) handler(need right, within time.Duration, serve func(*visit) error) func(*page.Request) error {
-	return func(r *page.Request) error {
+// route completes a route with its handler. serve also gets the requests with a mistake in a typed field, so it must
+// look at [visit.mistake] if the route has such a field.
+func (c *Console) route(r page.Route, need right, within time.Duration, serve func(*visit) error) page.Route {
+	handle := func(r *page.Request, m *page.Mistake) error {
 		s, err := c.session(r)
 		if s == nil {
 			return err
 		}
 		ctx, cancel := context.WithTimeout(r.Context(), within)
 		defer cancel()
-		v := &visit{Request: r, Session: s, console: c, ctx: ctx}
+		v := &visit{Request: r, Session: s, console: c, ctx: ctx, mistake: m}
 		defer v.end()
-		r.Frame = Frame(r, s, "")
-		if !s.has(need) && need == useInbox {
-			return &page.Error{Status: http.StatusForbidden, Title: "There is no inbox here",
-				Text: "Only the owner of a mailbox can read it, and " + s.Name + " owns none.",
-				Hint: "Run this with the owner's credentials file: sealmq --context SERVICE_FILE console"}
-		} else if !s.has(need) {
-			return &page.Error{Status: http.StatusForbidden, Title: "You are not allowed to do this",
-				Text: s.Name + " lacks the permission. Nothing was changed.", Hint: "Ask an operator."}
-		}
-		v.Notice = c.notices.take(r.Get(noticeField.Name), s.Name)
-		return explain(serve(v))
+		return v.answerWith(need, serve)
 	}
+	r.Handle = func(r *page.Request) error { return handle(r, nil) }
+	return r.WithCorrection(handle)
+}
+
+// answerWith calls serve if the session has a right. If the page fails, the result of an action is still shown.
+func (v *visit) answerWith(need right, serve func(*visit) error) error {
+	v.Frame = Frame(v.Request, v.Session, "")
+	v.Notice, _ = v.console.notices.Get(v.owner(), v.Get(noticeField.Name))
+	err := v.needRight(need)
+	if err == nil {
+		err = explain(serve(v))
+	}
+	if e, ok := errors.AsType[*page.Error](err); ok && v.Notice != nil && v.Notice.Text != "" {
+		return v.showOutcome(v.Notice, e)
+	}
+	return err
+}
+
+func (v *visit) needRight(need right) error {
+	switch {
+	case v.has(need):
+		return nil
+	case need == useInbox:
+		return &page.Error{Status: http.StatusForbidden, Title: "There is no inbox here",
+			Text: "Only the owner of a mailbox can read it, and " + v.Name + " owns none.",
+			Hint: "Run this with the owner's credentials file: sealmq --context SERVICE_FILE console"}
+	}
+	return &page.Error{Status: http.StatusForbidden, Title: "You are not allowed to do this",
+		Text: v.Name + " lacks the permission. Nothing was changed.", Hint: "Ask an operator."}
 }

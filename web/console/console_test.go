@@ -73,16 +73,27 @@ func examples(t *testing.T, c *testCluster) []example {
 	g, _, err := admin.New(c.admin).EnsureGrant(t.Context(),
 		admin.GrantSpec{Subject: "old", Actions: "send", Resource: "shop"})
 	check(t, err)
+	_, err = c.shop.CreateMailbox(t.Context(), "late")
+	check(t, err)
+	for range 2 {
+		_, err := c.shop.Send(t.Context(), "late", nil)
+		check(t, err)
+		messages, err := c.shop.Receive(t.Context(), "late", client.Wait(time.Minute))
+		check(t, err)
+		check(t, messages[0].Nack(t.Context(), client.Delay(time.Hour)))
+	}
 	all := []example{
-		{"requeue", "mailbox=shop&seq=1", false, false, "dead requeue shop 1", "Requeued 1 message."},
-		{"discard", "mailbox=shop&seq=2", true, true, "dead discard shop 2 --yes", "Discarded 1 message."},
+		{"requeue", "mailbox=shop&seq=1", false, false, "dead requeue shop 1", "Requeued message 1."},
+		{"discard", "mailbox=shop&seq=2", true, true, "dead discard shop 2 --yes", "Discarded message 2."},
 		{"requeue", "mailbox=shop", true, false, "dead requeue shop --all", "Requeued 1 message."},
-		{"retry", "mailbox=shop&seq=4", false, false, "mailbox retry shop 4", "Retried 0 messages."},
-		{"retry", "mailbox=shop", true, false, "mailbox retry shop --all", "Retried 0 messages."},
+		{"retry", "mailbox=late&seq=1", false, false, "mailbox retry late 1", "Retried message 1."},
+		{"retry", "mailbox=late", true, false, "mailbox retry late --all", "Retried 1 message."},
 		{"set", "mailbox=shop&was=delivery-rate=none&delivery-rate=50/s", true, false,
 			"mailbox set shop delivery-rate=50/s", `"delivery-rate=50/s"`},
-		{"cancel", "mailbox=shop&seq=4", true, true, "scheduled cancel shop 4", "Deleted 1 scheduled message."},
+		{"cancel", "mailbox=shop&seq=4", true, true, "scheduled cancel shop 4", "Deleted the scheduled message 4."},
 		{"pause", "mailbox=shop&pause=send", false, false, "mailbox set shop pause=send", "Resume</button>"},
+		{"pause", "mailbox=shop&pause=receive", false, false, "mailbox set shop pause=both", "Resume both"},
+		{"resume", "mailbox=shop&pause=receive", false, false, "mailbox set shop pause=send", "Sending is paused."},
 		{"set", "mailbox=shop&was=lease=30s&lease=1m", true, false, "mailbox set shop lease=1m", `"lease=1m"`},
 		{"set", "mailbox=shop&was=overflow=reject&overflow=drop-oldest", true, true,
 			"mailbox set shop overflow=drop-oldest", "selected>drop-oldest"},
@@ -154,12 +165,40 @@ func TestActions(t *testing.T) {
 	s.act("backup", "", `role="alert"`, "not set up")
 	s.act("block", "who=vic&confirm=yes", `role="alert"`, "enter person/vic")
 	s.act("invite", "who=vic&role=viewer", `role="alert"`, "already has an account")
-	s.shows("/do/block?who=person/ann", "This is you")
-	s.act("pause", "mailbox=shop&pause=none")
+	s.act("block", "who=person/ann", "you cannot block yourself")
+	s.act("resume", "mailbox=shop&pause=both", "Resumed sending.")
 	_, err := c.shop.Send(t.Context(), "shop", []byte("more than a byte"))
 	check(t, err)
 	s.shows(s.post("/do/set-quota", "who=shop&size=1").location, "sends to it will be refused")
 	s.act("add-addresses", "who=person/ann&ranges=10.0.0.0/8", `role="alert"`, `value="10.0.0.0/8"`)
+}
+
+func TestActionWithoutEffectIsAWarning(t *testing.T) {
+	t.Parallel()
+	c := startShop(t)
+	s := newSite(t, c.person("ann", Operator))
+	s.act("grant", "who=shop&may=stat&on=b")
+	for _, step := range [][3]string{
+		{"requeue", "mailbox=shop&seq=9", "not a dead letter"},
+		{"requeue", "mailbox=shop&seq=1&id=00", "created again"},
+		{"discard", "mailbox=shop&seq=9", "not a dead letter"},
+		{"retry", "mailbox=shop&seq=4", "does not wait for a retry"},
+		{"retry", "mailbox=shop", "keep their time"},
+		{"cancel", "mailbox=shop&seq=9", "not scheduled"},
+		{"resume", "mailbox=shop&pause=both", "done this already"},
+		{"purge", "mailbox=shop&state=leased&confirm=shop", "has no leased message"},
+		{"set", "mailbox=shop&was=lease=1m&lease=30s", "have these values already"},
+		{"grant", "who=shop&may=stat&on=b", "exists already"},
+		{"revoke", "who=shop&id=0123456789abcdef", "revoked already"},
+		{"unblock", "who=shop", "is not blocked"},
+		{"remove-addresses", "who=shop", "has no address rule"},
+		{"remove-quota", "who=shop", "has no quota"},
+		{"set-role", "who=ann&role=operator", "has the role operator already"},
+		{"remove-account", "who=eve", "has no account"},
+		{"cancel-backup", "", "No backup is running"},
+	} {
+		s.act(step[0], step[1], `id="result" class="notice warning"`, "Nothing was changed.", step[2])
+	}
 }
 
 func TestViewerSeesEverythingAndNoButtons(t *testing.T) {
@@ -197,6 +236,35 @@ func TestViewerSeesEverythingAndNoButtons(t *testing.T) {
 	}
 }
 
+func TestReadingLeavesNoRefusal(t *testing.T) {
+	t.Parallel()
+	c, ctx := startShop(t), t.Context()
+	grants, err := client.Collect(admin.New(c.admin).Grants(ctx, admin.GrantFilter{Subject: "shop"}))
+	check(t, err)
+	for _, g := range grants {
+		check(t, ops.Access{Client: c.admin, Say: env.Say}.RemoveGrant(ctx, g.ID))
+	}
+	s := newSite(t, c.person("vic", Viewer))
+	s.shows("/report", "Controls shown")
+	for _, path := range operatorPages {
+		s.shows(path, "<h1>")
+	}
+	s = newSite(t, sessionOf(c.shop, service))
+	s.shows("/mailboxes", "new dead letters")
+	for _, path := range []string{
+		"/inbox", "/inbox?mailbox=shoq", "/inbox/shop/1", "/mailboxes/shop", "/mailboxes/shop/settings", "/connections",
+	} {
+		s.shows(path, "<h1>")
+	}
+	log, err := admin.New(c.admin).AuditLog(ctx, 0, time.Time{})
+	check(t, err)
+	for _, e := range log.Events {
+		if e.Act == "refused" {
+			t.Errorf("%s was refused: %s", e.By, e.Detail)
+		}
+	}
+}
+
 func TestOverviewWithoutQuorum(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, local.Options{Nodes: 3}, "")
@@ -212,9 +280,12 @@ func TestOverviewWithoutQuorum(t *testing.T) {
 		s.shows("/", "n2: unreachable")
 		s.shows("/nodes", "It does not respond")
 		s.shows("/backups", "<h1>Backups")
-		s.shows("/mailboxes", "This page needs a majority")
+		for _, path := range []string{"/mailboxes", "/mailboxes/shop", "/mailboxes/shop/settings"} {
+			s.shows(path, "This needs a majority")
+		}
 	}
 	s.as = sessions[0]
+	s.act("pause", "mailbox=shop&pause=both", `class="notice problem"`, "The cluster has no quorum")
 	s.shows("/connections", "The connections of node n2 are missing")
 	s.shows("/connections", "on node n3")
 	if role := roleOf(t.Context(), c.connectAs("shop")); role != observer {
@@ -492,16 +563,15 @@ func TestEverySettingHasAField(t *testing.T) {
 	}
 }
 
-func TestNoticeIsShownOnceToItsOwner(t *testing.T) {
-	var ns notices
-	first := ns.put(&notice{}, "ann")
-	if ns.take(first, "vic") != nil || ns.take(first, "ann") == nil || ns.take(first, "ann") != nil {
-		t.Error("a notice went to the wrong person, or twice")
-	}
-	for range 2 * mostNotices {
-		ns.put(&notice{}, "ann")
-	}
-	if len(ns.all) != mostNotices {
-		t.Errorf("%d notices are kept", len(ns.all))
+func TestNoticeIsShownOnlyToItsSession(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, local.Options{Nodes: 1}, "")
+	first, second := sessionOf(c.admin, Operator), sessionOf(c.admin, Operator)
+	first.ID, second.ID = "1", "2"
+	s := newSite(t, first)
+	result := s.post("/do/invite", "who=eve&role=viewer").location
+	s.shows(result, "<code>eve.")
+	if s.as = second; strings.Contains(s.get(result).text, "<code>eve.") {
+		t.Error("another session sees the invitation")
 	}
 }

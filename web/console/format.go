@@ -1,6 +1,7 @@
 package console
 
 import (
+	"encoding/hex"
 	"fmt"
 	"html/template"
 	"reflect"
@@ -29,6 +30,7 @@ var funcs = template.FuncMap{
 	"utc":      func(t time.Time) string { return t.UTC().Format(time.DateTime) },
 	"list":     func(items ...any) []any { return items },
 	"relative": relative,
+	"hex":      func(id [16]byte) string { return hex.EncodeToString(id[:]) },
 	"merged":   merged,
 	"plural":   plural,
 	"join":     strings.Join,

@@ -1,18 +1,17 @@
 package console
 
 import (
+	"bufio"
 	"bytes"
-	"cmp"
-	"crypto/rand"
-	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"mime"
 	"net/http"
-	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/manage/fail"
@@ -24,18 +23,19 @@ import (
 func (c *Console) inboxRoutes() []page.Route {
 	seq := page.Match("seq", 19, `[1-9][0-9]*`, "the number of a message")
 	digest := page.Match("digest", 16, `[A-Za-z0-9_-]+`, "the digest of a message")
-	draft := []page.Field{
-		page.Secret("body", page.MaxForm), page.Match("key", 26, `[A-Z2-7]+`, "an idempotency key").Required(),
+	post := func(path string, serve func(*visit) error, fields ...page.Field) page.Route {
+		key := page.Match("key", 26, `[A-Z2-7]+`, "an idempotency key").Required()
+		fields = append(fields, page.Secret("body", page.MaxForm), key, backField)
+		return c.route(page.Post(path, nil, fields...), useInbox, readWithin, serve)
 	}
 	return []page.Route{
 		c.get("/inbox", useInbox, showInbox, searchField("mailbox"), stateField, page.Number("after")),
-		c.get("/inbox/new", useInbox, func(v *visit) error { return showDraft(v, http.StatusOK) }, searchField("to")),
-		page.Post("/inbox/new", c.handler(useInbox, readWithin, send), append(draft, searchField("to").Required(),
-			page.Secret("headers", 4096), page.Secret("type", 255))...),
-		c.get("/inbox/{mailbox}/{seq}", useInbox, showMessage, mailboxField, seq),
-		page.Post("/inbox/{mailbox}/{seq}", c.handler(useInbox, readWithin, answer),
-			append(slices.Clip(draft), mailboxField, seq, digest)...),
-		page.Get("/inbox/{mailbox}/{seq}/body", c.handler(useInbox, readWithin, download), mailboxField, seq, digest),
+		c.get("/inbox/new", useInbox, showNewDraft, searchField("to"), backField),
+		post("/inbox/new", send, searchField("to").Required(), page.Secret("headers", 4096).Typed(),
+			page.Secret("type", 255).Typed()),
+		c.get("/inbox/{mailbox}/{seq}", useInbox, showMessage, mailboxField, seq, backField),
+		post("/inbox/{mailbox}/{seq}", answer, mailboxField, seq, digest),
+		c.get("/inbox/{mailbox}/{seq}/body", useInbox, download, mailboxField, seq, digest, backField),
 	}
 }
 
@@ -87,12 +87,15 @@ func showInbox(v *visit) error {
 		d.Own, _ = cut(d.Own, 0, pageSize)
 	}
 	name := strings.TrimSpace(v.Get("mailbox"))
-	if name == "" && len(d.Own) == 0 {
-		return v.show("inbox", "Inbox", d)
-	} else if name == "" {
+	if name == "" && len(d.Own) > 0 {
 		name = d.Own[0]
 	}
-	if d.Box, err = v.Client.ShowMailbox(v.ctx, name); err != nil {
+	if name == "" || v.mistake != nil {
+		return v.show("inbox", "Inbox", d)
+	}
+	if d.Box, err = v.findOwnMailbox(name); errors.As(err, &v.mistake) {
+		return v.show("inbox", "Inbox", d)
+	} else if err != nil {
 		return err
 	}
 	filter := client.PeekFilter{Mailbox: name, After: v.Number("after"), Limit: messageRows + 1}
@@ -114,6 +117,23 @@ func showInbox(v *visit) error {
 	return v.show("inbox", "Inbox", d)
 }
 
+// findOwnMailbox returns a mailbox of the session, or a mistake. It asks for a list, because the nodes would refuse to
+// show a mistyped name, and record that in the audit log.
+func (v *visit) findOwnMailbox(name string) (client.Mailbox, error) {
+	if wire.CheckName(name) == nil {
+		boxes, _, err := v.Client.ListMailboxes(v.ctx, name, "", 1)
+		if err != nil {
+			return client.Mailbox{}, err
+		} else if len(boxes) > 0 && boxes[0].Name == name && boxes[0].Owner == v.Name {
+			return boxes[0], nil
+		}
+	}
+	return client.Mailbox{}, mistake("mailbox", "%s has no mailbox of this name.", v.Name)
+}
+
+// MessageList returns the path and query of the list that has the message of the request.
+func (v *visit) MessageList() string { return "/inbox?mailbox=" + v.Get("mailbox") }
+
 func (v *visit) peek() (*client.StoredMessage, error) {
 	return ops.PeekOne(v.ctx, v.Client, client.PeekFilter{Mailbox: v.Get("mailbox")}, v.Number("seq"))
 }
@@ -133,19 +153,26 @@ func (v *visit) open() (*client.Message, error) {
 	return stored.Message, nil
 }
 
-// Key returns the idempotency key of a form. A form that is sent again keeps its key, so its message is stored once.
-func (v *visit) Key() string { return cmp.Or(v.Get("key"), rand.Text()[:26]) }
+// shownLife is how long a message can be answered after its page was opened, even if a receiver has taken it.
+const shownLife = time.Hour
 
 func showMessage(v *visit) error {
-	stored, err := v.peek()
+	box, err := v.findOwnMailbox(v.Get("mailbox"))
 	if err != nil {
+		return err
+	}
+	stored, err := v.peek()
+	if isNotFound(err) && v.Notice != nil { // The action or a receiver has removed the message.
+		return v.redirectWith(v.Notice, v.OriginURL(v.MessageList()))
+	} else if err != nil {
 		return err
 	}
 	d := struct {
 		*visit
+		Box      client.Mailbox
 		Letter   letter
 		AnswerTo string
-	}{visit: v, Letter: letterOf(stored, textBytes)}
+	}{visit: v, Box: box, Letter: letterOf(stored, textBytes)}
 	if m := stored.Message; m != nil && stored.Err == nil {
 		d.AnswerTo = ops.AnswerMailbox(m)
 		// Indenting multiplies the size by the depth, so it is only for short bodies.
@@ -154,21 +181,39 @@ func showMessage(v *visit) error {
 			json.Indent(&indented, m.Body, "", "  ") == nil {
 			d.Letter.Text = indented.String()
 		}
+		defer v.rememberShown(m)
 	}
 	return v.show("message", fmt.Sprintf("Message %d of %s", stored.Seq, stored.Mailbox), d)
 }
 
+// rememberShown keeps what an answer needs of a message, which loses its body.
+func (v *visit) rememberShown(m *client.Message) {
+	digest := m.Digest()
+	m.Body, m.Headers = nil, nil
+	v.console.shown.Put(v.owner(), digest, m, shownLife)
+}
+
+func isNotFound(err error) bool { return err != nil && fail.Explain(err).Exit == fail.ExitNotFound }
+
 // download answers with a body as a file, which the browser never interprets.
 func download(v *visit) error {
 	m, err := v.open()
-	if err != nil {
+	if isNotFound(err) {
+		n := &notice{tone: warning, Text: "Nothing was downloaded.", Hint: "Message " + v.Get("seq") + " is gone."}
+		return v.redirectWith(n, v.OriginURL(v.MessageList()))
+	} else if err != nil {
 		return err
 	}
-	body := m.Open(v.Context()) // A large body may take longer than a page.
-	defer body.Close()
+	opened := m.Open(v.Context()) // A large body may take longer than a page.
+	defer opened.Close()
+	body := bufio.NewReader(opened)
+	if _, err := body.Peek(1); err != nil && !errors.Is(err, io.EOF) { // So far, a page can still say why.
+		return err
+	}
 	h := v.Writer.Header()
 	h.Set("Content-Type", "application/octet-stream")
-	h.Set("Content-Disposition", fmt.Sprintf(`attachment; filename="%s-%d.bin"`, v.Get("mailbox"), m.Seq))
+	h.Set("Content-Disposition",
+		fmt.Sprintf(`attachment; filename="%s-%d.%s"`, v.Get("mailbox"), m.Seq, chooseExtension(m)))
 	h.Set("Content-Length", strconv.FormatInt(m.Size(), 10))
 	if _, err := io.Copy(v.Writer, body); err != nil {
 		panic(http.ErrAbortHandler) // The browser must not keep a part of the body as if it were all.
@@ -176,62 +221,22 @@ func download(v *visit) error {
 	return nil
 }
 
-func showDraft(v *visit, status int) error {
-	v.Frame.Title = "New message"
-	return v.Render(status, "console-draft", v)
+// extensions has no type that runs as a page or a program when the file is opened, because the sender chooses the type.
+var extensions = map[string]string{
+	"application/json": "json", "application/pdf": "pdf", "application/zip": "zip", "application/gzip": "gz",
+	"image/png": "png", "image/jpeg": "jpg", "image/gif": "gif", "text/csv": "csv",
 }
 
-func send(v *visit) error {
-	to := strings.TrimSpace(v.Get("to"))
-	args, options := []string{"send", to}, []client.SendOption{}
-	if kind := strings.TrimSpace(v.Get("type")); kind != "" {
-		args, options = append(args, "--content-type", kind), append(options, client.ContentType(kind))
+func chooseExtension(m *client.Message) string {
+	kind, _, _ := mime.ParseMediaType(m.ContentType)
+	_, isText := beginning(m.Body, 0)
+	switch {
+	case extensions[kind] != "":
+		return extensions[kind]
+	case strings.HasSuffix(kind, "+json"):
+		return "json"
+	case strings.HasPrefix(kind, "text/"), isText && !m.IsLarge():
+		return "txt"
 	}
-	for line := range strings.Lines(v.Get("headers")) {
-		if line = strings.TrimSpace(line); line == "" {
-			continue
-		}
-		name, value, ok := strings.Cut(line, "=")
-		if !ok {
-			return v.keepDraft(invalid("each header must have the form NAME=VALUE"))
-		}
-		args, options = append(args, "-H", line), append(options, client.Header(name, value))
-	}
-	return v.sendBody(to, "/inbox", args, options...)
-}
-
-func answer(v *visit) error {
-	m, err := v.open()
-	if err != nil {
-		return v.keepDraft(err)
-	}
-	to, correlation := ops.AnswerMailbox(m), m.Correlation
-	if len(correlation) == 0 {
-		correlation = m.ID[:]
-	}
-	return v.sendBody(to, "/inbox/"+v.Get("mailbox")+"/"+v.Get("seq"),
-		[]string{"send", to, "--correlation", hex.EncodeToString(correlation)},
-		client.Correlation(correlation), client.Answering(m))
-}
-
-// sendBody sends the form's text, and goes on to the page at next.
-func (v *visit) sendBody(to, next string, args []string, options ...client.SendOption) error {
-	body := strings.ReplaceAll(v.Get("body"), "\r\n", "\n") // Browsers send every line break as CR LF.
-	_, err := v.Client.Send(v.ctx, to, []byte(body), append(options, client.Key(v.Key()), client.FailFast())...)
-	if err != nil {
-		return v.keepDraft(fail.Needs(wire.ActionSend, to, v.Client, err))
-	}
-	n := &notice{Text: "The message is sealed and stored in " + to + ".",
-		Command: v.Command(append(args, "-f", "FILE")...)}
-	return v.Redirect(v.Site.Link(next, noticeField.Name, v.console.notices.put(n, v.Name)))
-}
-
-// keepDraft shows an error together with what the user has written.
-func (v *visit) keepDraft(err error) error {
-	e, ok := errors.AsType[*page.Error](explain(err))
-	if !ok {
-		return err
-	}
-	v.Notice = &notice{Failed: true, Text: e.Error(), Hint: e.Hint}
-	return showDraft(v, e.Status)
+	return "bin"
 }

@@ -1,19 +1,20 @@
 package console
 
 import (
-	"net/http"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
+	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/manage/local"
 )
 
-// hiddenFields returns what the forms of a page submit by themselves, except for the idempotency key.
+// hiddenFields returns what the forms of a page submit by themselves, except for the ids of the form.
 func hiddenFields(text string) (form string) {
 	hidden := regexp.MustCompile(`type="hidden" name="(\w+)" value="(.*?)"`)
 	for _, field := range hidden.FindAllStringSubmatch(text, -1) {
-		if field[1] != "key" {
+		if field[1] != "key" && field[1] != "once" {
 			form += "&" + field[1] + "=" + field[2]
 		}
 	}
@@ -28,7 +29,7 @@ func TestAnswerAndDownloadAreForTheMessageShown(t *testing.T) {
 	t.Parallel()
 	c, ctx := startCluster(t, local.Options{Nodes: 1}, ""), t.Context()
 	s := newSite(t, sessionOf(c.shop, service))
-	_, err := c.shop.Send(ctx, "shop", []byte("my balance?"))
+	asked, err := c.shop.Send(ctx, "shop", []byte("my balance?"))
 	check(t, err)
 	shown := s.shows("/inbox/shop/1", "my balance?")
 	link := downloadLink(shown)
@@ -41,16 +42,19 @@ func TestAnswerAndDownloadAreForTheMessageShown(t *testing.T) {
 	check(t, err)
 	_, err = c.shop.Send(ctx, "shop", []byte("hello"))
 	check(t, err)
-	if r := s.get(link); r.status != http.StatusNotFound {
-		t.Errorf("the download of another message has the status %d", r.status)
-	}
+	s.shows(s.get(link).location, "Nothing was downloaded")
+
+	// A console that has not shown the message cannot tell whom the answer is for.
 	for _, fields := range []string{hiddenFields(shown), ""} {
-		r := s.post("/inbox/shop/1", "key=A&body=17+EUR"+fields)
-		if r.status < 400 || !strings.Contains(r.text, "17 EUR") || hiddenFields(r.text) != fields {
+		r := newSite(t, s.as).post("/inbox/shop/1", "key=A&body=17+EUR"+fields)
+		if r.status < 400 || !strings.Contains(r.text, "17 EUR") {
 			t.Errorf("the answer with %q has the status %d, or its draft is not kept", fields, r.status)
 		}
 	}
-	if box, err := c.shop.ShowMailbox(ctx, "shop"); err != nil || box.Ready != 1 {
-		t.Errorf("the mailbox has %d messages: %v", box.Ready, err)
+	s.post("/inbox/shop/1", "key=A&body=17+EUR"+hiddenFields(shown))
+	stored, err := client.Collect(c.shop.Peek(ctx, client.PeekFilter{Mailbox: "shop"}))
+	check(t, err)
+	if len(stored) != 2 || !slices.Equal(stored[1].Message.Correlation, asked.ID[:]) {
+		t.Errorf("the mailbox has %d messages, of which the last is %+v", len(stored), stored[len(stored)-1].Message)
 	}
 }

@@ -58,7 +58,7 @@ func TestPagesUsePlainWordsAndSayThingsOnce(t *testing.T) {
 	c := startShop(t)
 	s := newSite(t, sessionOf(c.admin, Operator))
 	s.act("pause", "mailbox=shop&pause=receive", "rejected by a receiver")
-	s.act("pause", "mailbox=shop&pause=none")
+	s.act("resume", "mailbox=shop&pause=receive")
 	if text := s.get("/audit").text; !strings.Contains(text, "pause=receive") {
 		t.Errorf("the audit log has %s", content(text))
 	}

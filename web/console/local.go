@@ -60,7 +60,7 @@ func (l *Local) Serve(ctx context.Context, listener net.Listener) (err error) {
 	console, port := New(l.session), strconv.Itoa(listener.Addr().(*net.TCPAddr).Port)
 	l.origin, l.cookie = "http://127.0.0.1:"+port, rand.Text()
 	hosts := []string{"127.0.0.1:" + port, "localhost:" + port}
-	l.site, err = page.New(page.Config{Hosts: hosts, Base: "/" + rand.Text(), Log: l.Log},
+	l.site, err = page.New(page.Config{Hosts: hosts, Base: "/" + rand.Text(), SessionCookie: cookieName, Log: l.Log},
 		console.Part(), page.Part{Routes: []page.Route{page.Get("/open", l.open, page.Secret("code", 64))}})
 	if err != nil {
 		return err

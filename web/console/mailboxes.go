@@ -3,7 +3,6 @@ package console
 import (
 	"context"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/sealmq/sealmq/client"
@@ -22,7 +21,7 @@ func nameField(name string) page.Field {
 // searchField returns a field for a name or a pattern as somebody may type it, which need not be valid.
 func searchField(name string) page.Field {
 	return page.Match(name, wire.NameBytes, `[A-Za-z0-9 ._*>/:@-]+`,
-		"a name of letters, digits and . - _, or a pattern with * for one part and > for all the rest")
+		"a name of letters, digits and . - _, or a pattern with * for one part and > for all the rest").Typed()
 }
 
 var mailboxField = nameField("mailbox").Required()
@@ -39,13 +38,13 @@ func (c *Console) mailboxRoutes() []page.Route {
 
 // unhealthy returns the unhealthy mailboxes, with the longest wait first.
 func (v *visit) unhealthy() scan[*client.Survey] {
-	maxAge := scanEvery
-	if v.Role == service && IsRefresh(v.Request) { // Its scan begins with a refused request, which is audited.
-		maxAge = scanLife
+	survey, isService := &v.console.lists.unhealthy, v.Role == service
+	if isService {
+		survey = &v.console.lists.ownUnhealthy
 	}
-	return v.console.survey.get(v, maxAge, func(ctx context.Context) (*client.Survey, error) {
+	return survey.get(v, scanEvery, func(ctx context.Context) (*client.Survey, error) {
 		return v.Client.SurveyMailboxes(ctx, client.SurveyOptions{
-			Troubles: wire.KnownTroubles, By: wire.OrderAge, Limit: wire.PageItems,
+			Troubles: wire.KnownTroubles, By: wire.OrderAge, Limit: wire.PageItems, OneByOne: isService,
 		})
 	})
 }
@@ -54,7 +53,7 @@ func (v *visit) unhealthy() scan[*client.Survey] {
 type mailboxView struct {
 	*visit
 	Box   client.Mailbox
-	Pause string
+	Pause pause
 	Owned bool // the session can open its messages
 }
 
@@ -65,9 +64,7 @@ func (v *visit) mailbox() (d mailboxView, err error) {
 	d.visit = v
 	d.Box, err = v.Client.ShowMailbox(v.ctx, v.Get("mailbox"))
 	d.Owned = v.Inbox && d.Box.Owner == v.Name
-	if i := slices.IndexFunc(d.Box.Settings, isPause); i >= 0 {
-		d.Pause = d.Box.Settings[i].Text()
-	}
+	d.Pause = pauseOf(d.Box)
 	return d, err
 }
 
@@ -82,6 +79,7 @@ func showMailbox(v *visit) (err error) {
 		Scheduled   []client.ScheduledMessage
 		NextDead    uint64
 		NextDue     string
+		CanRetry    bool
 		Activity    activity
 	}
 	if d.mailboxView, err = v.mailbox(); err != nil {
@@ -107,6 +105,17 @@ func showMailbox(v *visit) (err error) {
 		last := d.Scheduled[messageRows-1]
 		d.NextDue = fmt.Sprintf("%d-%d", last.Due.UnixMilli(), last.Seq)
 	}
+	d.CanRetry = v.has(manage) && v.mayWaitForRetry(d.Box)
 	d.Activity = v.readActivity(name, "1h")
 	return v.show("mailbox", name, d)
+}
+
+// mayWaitForRetry reports whether a mailbox may have delayed messages that are not scheduled ones.
+func (v *visit) mayWaitForRetry(box client.Mailbox) bool {
+	if box.Parked == 0 || box.Parked > wire.PageItems || box.Behind > 0 { // A scheduled one may be behind its key.
+		return box.Parked > 0
+	}
+	all := v.Client.ScheduledMessages(v.ctx, client.ScheduledFilter{Mailbox: box.Name})
+	scheduled, _, _ := ops.Page(all, int(box.Parked))
+	return uint64(len(scheduled)) < box.Parked
 }

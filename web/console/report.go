@@ -6,8 +6,10 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"net/http"
+	"slices"
 	"time"
 
+	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/report"
 	"github.com/sealmq/sealmq/web/page"
 )
@@ -48,12 +50,28 @@ func showReport(v *visit) error {
 	d := struct {
 		*visit
 		Scan   scan[*report.Report]
-		Report *report.Saved
+		Report *reportView
 	}{visit: v, Scan: s}
 	if s.Value != nil {
-		d.Report = &report.Saved{Report: *s.Value}
+		d.Report = &reportView{report.Saved{Report: *s.Value}}
 	}
 	return v.show("report", "Security report", d)
+}
+
+// reportView is a report as its page shows it.
+type reportView struct{ report.Saved }
+
+// CountListed returns the number of findings of a severity, as the list shows them.
+func (r *reportView) CountListed(severity string) int {
+	return len(slices.DeleteFunc(merged(r.Findings), func(f api.Finding) bool { return f.Severity != severity }))
+}
+
+// DescribeReason spells out why a control has failed. A reason is the id of a finding, or already a text.
+func (r *reportView) DescribeReason(reason string) string {
+	if i := slices.IndexFunc(r.Findings, func(f api.Finding) bool { return f.ID == reason }); i >= 0 {
+		return r.Findings[i].Summary
+	}
+	return reason
 }
 
 // showWholeReport answers with the page that "sealmq report create" writes.

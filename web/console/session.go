@@ -10,8 +10,10 @@ import (
 // A Session is whoever has made a request.
 type Session struct {
 	Client *client.Client
+	ID     string // tells the sessions of one principal apart
 	Name   string // the principal
 	Role   Role
+	Issuer string // the principal that has vouched for the person, if that is known
 
 	// SignInAgain is empty if the sign-in is recent enough to delete messages or change access. Otherwise it is the URL
 	// of a page that asks for a new one, and then goes to the URL in its query parameter "next".
@@ -21,6 +23,9 @@ type Session struct {
 	Flags       []string    // follow "sealmq" in the command lines that are shown
 	Release     func()      // if it is set, it is called when the request no longer needs the client
 }
+
+// owner returns the name under which the console remembers something for this session alone.
+func (s *Session) owner() string { return s.Name + " " + s.ID }
 
 // Role selects the pages and buttons that a session is offered.
 type Role string

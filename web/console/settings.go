@@ -3,6 +3,7 @@ package console
 import (
 	"cmp"
 	"context"
+	"net/url"
 	"slices"
 	"strings"
 
@@ -23,8 +24,8 @@ type setting struct {
 	warning    string // if it is set, a change can delete messages or records
 
 	Value   string
-	Entered string // Value, or the change that has just been refused
-	Fixed   bool   // the session cannot change it
+	Entered formField // Value, or the change that has just been refused or cancelled
+	Fixed   bool      // the session cannot change it
 }
 
 type settingGroup struct {
@@ -59,11 +60,11 @@ func newSetting(s schema.Setting) setting {
 // settingFields returns a field for each setting, and the field "was". That has NAME=VALUE for each setting as the form
 // showed it, so that only the user's own changes are sent, and those of others are not undone.
 func settingFields() []page.Field {
-	fields := []page.Field{mailboxField}
+	fields := []page.Field{mailboxField, mailboxIDField}
 	for _, g := range settingGroups {
 		for _, s := range g.Settings {
 			fields = append(fields, page.Match(s.Name, 64, `[A-Za-z0-9 .,/-]+`,
-				"a word, number, size, rate or duration"))
+				"a word, number, size, rate or duration").Typed())
 		}
 	}
 	return append(fields, page.Match("was", 80, `[a-z-]+=[A-Za-z0-9.,/-]+`, "a setting").Times(len(fields)))
@@ -77,6 +78,8 @@ func showSettings(v *visit) (err error) {
 	if d.mailboxView, err = v.mailbox(); err != nil {
 		return err
 	}
+	edits := v.Form("set")
+	was := parseShownValues(edits.entered)
 	for _, g := range settingGroups {
 		shown := settingGroup{Title: g.Title}
 		for _, s := range g.Settings {
@@ -86,8 +89,9 @@ func showSettings(v *visit) (err error) {
 			} else if s.Value = (wire.SettingValue{Setting: s.id}).Text(); s.Choices == nil && s.Value != "none" {
 				s.Value = "default" // Nodes leave out some settings that have their default.
 			}
-			if s.Entered = s.Value; v.Typed(s.Name) != "" && !v.Ticked("was", s.Name+"="+v.Typed(s.Name)) {
-				s.Entered = v.Typed(s.Name)
+			s.Entered = edits.Field(s.Name)
+			if old, edited := was[s.Name]; !edited || old == s.Entered.Value {
+				s.Entered.Value = s.Value
 			}
 			s.Fixed = !v.has(manage) || s.owners && !d.Owned
 			shown.Settings = append(shown.Settings, s)
@@ -97,12 +101,18 @@ func showSettings(v *visit) (err error) {
 	return v.show("settings", "Settings of "+d.Box.Name, d)
 }
 
-func planSettings(v *visit) (*plan, error) {
-	name, was := v.Get("mailbox"), map[string]string{}
-	for _, text := range v.Values["was"] {
-		key, value, _ := strings.Cut(text, "=")
-		was[key] = value
+// parseShownValues returns the values of the field "was" by the names of their settings.
+func parseShownValues(form url.Values) map[string]string {
+	was := map[string]string{}
+	for _, text := range form["was"] {
+		name, value, _ := strings.Cut(text, "=")
+		was[name] = value
 	}
+	return was
+}
+
+func planSettings(v *visit) (*plan, error) {
+	name, was := v.Get("mailbox"), parseShownValues(v.Values)
 	p := &plan{Verb: "Change", Object: "the settings of " + name, Asks: true}
 	var changes []string
 	// Only the changes stay in the form, so that its URL stays short.
@@ -120,25 +130,56 @@ func planSettings(v *visit) (*plan, error) {
 		}
 	}
 	if len(changes) == 0 {
-		return nil, invalid("you have not changed any setting")
+		return nil, unchanged("You have not changed any setting.")
 	}
-	settings, err := parse.Settings(changes)
+	before, err := v.findShownMailbox()
 	if err != nil {
-		return nil, invalid("%v", err)
+		return nil, err
+	}
+	settings, err := parseChanges(before, changes)
+	if err != nil {
+		return nil, err
 	}
 	p.Args = append([]string{"mailbox", "set", name}, changes...)
 	p.run = func(ctx context.Context) (*notice, error) {
-		defer v.console.survey.expire()
 		settings, err := ops.ResolveSettings(ctx, v.Client, name, changes, settings)
 		if err != nil {
 			return nil, err
 		}
-		return done("The settings are changed.", v.setMailbox(ctx, name, settings))
+		after, err := v.setMailbox(ctx, name, settings)
+		if err == nil && slices.Equal(after.Settings, before.Settings) {
+			return nil, unchanged("The settings have these values already.")
+		}
+		return done("The settings are changed.", err)
 	}
 	return p, nil
 }
 
-func (v *visit) setMailbox(ctx context.Context, name string, settings []client.Setting) error {
+// parseChanges reads changes of the form NAME=VALUE. Its error is a mistake in the field of a setting.
+func parseChanges(box client.Mailbox, changes []string) (all []client.Setting, _ error) {
+	var backoffField string
+	for _, change := range changes {
+		field, _, _ := strings.Cut(change, "=")
+		parsed, err := parse.Settings([]string{change})
+		if err != nil {
+			return nil, blame(field, err)
+		}
+		declared, _ := schema.ByName(field)
+		if least, most := declared.Bounds(); parsed[0].Value != 0 && (parsed[0].Value < least || parsed[0].Value > most) {
+			return nil, mistake(field, "The value must be from %s to %s.", declared.Format(least), declared.Format(most))
+		}
+		all = append(all, parsed...)
+		if id := parsed[0].Setting; id == wire.SettingBackOff || id == wire.SettingBackOffMost {
+			backoffField = cmp.Or(backoffField, field)
+		}
+	}
+	if err := ops.CheckBackoff(box, all...); err != nil && backoffField != "" {
+		return nil, blame(backoffField, err)
+	}
+	return all, nil
+}
+
+func (v *visit) setMailbox(ctx context.Context, name string, settings []client.Setting) (client.Mailbox, error) {
 	box, err := v.Client.SetMailbox(ctx, name, settings...)
 	if err == nil {
 		warnings := ops.Env{Timeout: env.Timeout, Say: v.warn, Step: env.Step}
@@ -148,5 +189,5 @@ func (v *visit) setMailbox(ctx context.Context, name string, settings []client.S
 			v.warn("%v", tooLow)
 		}
 	}
-	return err
+	return box, err
 }

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 )
 
@@ -105,6 +106,10 @@ func (s *shared[T]) expire() {
 
 // sharedLists has the scans of the lists that can be too long to read for each page.
 type sharedLists struct {
+	unhealthy shared[*client.Survey]
+	// A service asks about its mailboxes one by one, so its scan takes far longer than the nodes work for it.
+	ownUnhealthy shared[*client.Survey]
+
 	mailboxes shared[[]mailboxRow]
 	grants    shared[[]admin.Grant]
 	blocks    shared[[]admin.Block]
@@ -113,12 +118,15 @@ type sharedLists struct {
 
 func newSharedLists() *sharedLists {
 	l := new(sharedLists)
+	l.unhealthy.rest, l.ownUnhealthy.rest = restOfRefreshed, restOfRequested
 	l.mailboxes.rest, l.grants.rest = restOfRequested, restOfRequested
 	l.blocks.rest, l.accounts.rest = restOfRequested, restOfRequested
 	return l
 }
 
 func (l *sharedLists) expire() {
+	l.unhealthy.expire()
+	l.ownUnhealthy.expire()
 	l.mailboxes.expire()
 	l.grants.expire()
 	l.blocks.expire()

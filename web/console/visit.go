@@ -22,7 +22,9 @@ type visit struct {
 	*page.Request
 	*Session
 	Notice *notice // the result of the action that has led here, or nil
+	Outage *health // nil unless the request has learnt that the cluster does not store messages
 
+	mistake  *page.Mistake // in the form that has made the request, or nil
 	console  *Console
 	ctx      context.Context
 	warnings []string          // of the action that is running
@@ -66,7 +68,11 @@ func (v *visit) warnOfUnfinished(part error) {
 
 func (v *visit) show(template, title string, data any) error {
 	v.Frame.Title = title
-	return v.Render(http.StatusOK, "console-"+template, data)
+	status := http.StatusOK
+	if v.mistake != nil {
+		status = http.StatusBadRequest
+	}
+	return v.Render(status, "console-"+template, data)
 }
 
 // end releases the session, once the scans that the visit has started are over.
@@ -84,36 +90,6 @@ func (v *visit) end() {
 		}
 		v.Release()
 	}()
-}
-
-// status asks the nodes, which answer even without a quorum.
-func (v *visit) status() (*admin.Status, error) { return admin.New(v.Client).Status(v.ctx) }
-
-// needQuorum fails at once where a request for a leader would wait for its time limit.
-func (v *visit) needQuorum() error {
-	if !v.has(readStatus) {
-		return nil
-	}
-	s, err := v.status()
-	if err == nil && s.Health == admin.HealthNoQuorum {
-		return &page.Error{Status: http.StatusServiceUnavailable, Title: "The cluster has no quorum",
-			Text: "This page needs a majority of replicas.", Hint: "The overview says which nodes are missing.",
-			Next: page.Link{Text: "Go to the overview", URL: v.Site.Link("/")}}
-	}
-	return err
-}
-
-// Typed returns what the user had typed into a field of the form that has just failed.
-func (v *visit) Typed(name string) string {
-	if v.Notice == nil {
-		return ""
-	}
-	return v.Notice.typed.Get(name)
-}
-
-// Ticked reports whether the user had chosen a value in the form that has just failed.
-func (v *visit) Ticked(name, value string) bool {
-	return v.Notice != nil && slices.Contains(v.Notice.typed[name], value)
 }
 
 // Query returns the fields in the query of the present page, except for some.
@@ -153,6 +129,9 @@ func (v *visit) Command(args ...string) string {
 func explain(err error) error {
 	if e, ok := errors.AsType[*page.Error](err); ok {
 		return e
+	}
+	if m, ok := errors.AsType[*page.Mistake](err); ok {
+		return &page.Error{Status: http.StatusBadRequest, Title: "This is not valid", Text: m.Text}
 	}
 	_, remote := errors.AsType[*client.Error](err)
 	if _, known := errors.AsType[*fail.Error](err); !remote && !known && !errors.Is(err, context.DeadlineExceeded) {

@@ -20,6 +20,22 @@ func (e Error) withID(id string) *Error {
 	return &e
 }
 
+// A Mistake is a wrong value in a form. It is shown beside its field, and the form keeps what was entered.
+type Mistake struct {
+	Field string
+	Text  string // whole sentences
+}
+
+func (m *Mistake) Error() string { return m.Text }
+
+// In returns the text of the mistake if it is in the given field, and otherwise "". m may be nil.
+func (m *Mistake) In(field string) string {
+	if m == nil || m.Field != field {
+		return ""
+	}
+	return m.Text
+}
+
 var (
 	errNoPage = &Error{Status: http.StatusNotFound, Title: "There is no such page",
 		Hint: "Check the address for a typing error."}

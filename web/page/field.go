@@ -26,7 +26,8 @@ type Field struct {
 	Valid    func(string) bool // the grammar of a Closed field
 	Expected string            // completes "must be", for a value that is not valid
 	Needed   bool
-	Repeats  int // how many values it may have, if more than one
+	Repeats  int  // how many values it may have, if more than one
+	IsTyped  bool // people type it, so a wrong value is a [Mistake]
 }
 
 // Match returns a field whose whole value matches a regular expression.
@@ -53,6 +54,12 @@ func Text(name string, max int) Field { return Field{Name: name, Kind: Free, Max
 // Required returns the field as one that must have a value.
 func (f Field) Required() Field {
 	f.Needed = true
+	return f
+}
+
+// Typed returns the field as one that people type; see [Route.Correct].
+func (f Field) Typed() Field {
+	f.IsTyped = true
 	return f
 }
 

@@ -35,9 +35,13 @@ type Link struct {
 // addPages parses the templates of a part.
 func (s *Site) addPages(part Part) error {
 	const sharedFiles = "templates/shared*.html"
-	shared := template.New("").Funcs(template.FuncMap{"link": s.Link, "asset": s.assetLink}).Funcs(part.Funcs)
-	if found, _ := fs.Glob(part.Files, sharedFiles); len(found) > 0 {
-		if _, err := shared.ParseFS(part.Files, sharedFiles); err != nil {
+	common := template.FuncMap{"link": s.Link, "asset": s.assetLink, "once": renderOnceField}
+	shared := template.New("").Funcs(common).Funcs(part.Funcs)
+	for _, from := range []fs.FS{files, part.Files} {
+		if found, _ := fs.Glob(from, sharedFiles); len(found) == 0 {
+			continue
+		}
+		if _, err := shared.ParseFS(from, sharedFiles); err != nil {
 			return err
 		}
 	}

@@ -20,6 +20,22 @@ type Request struct {
 	Site   *Site
 	Values url.Values // the fields of path, query and form
 	Frame  Frame      // what surrounds the page, and also an error page; handlers fill it in
+
+	mistaken  url.Values // the beginnings of the typed values that are invalid
+	remembers bool
+}
+
+// Entered returns all values, including the invalid ones. They are only for showing a form again.
+func (r *Request) Entered() url.Values {
+	all := url.Values{}
+	for _, values := range []url.Values{r.Values, r.mistaken} {
+		for name, list := range values {
+			for _, value := range list {
+				all.Add(name, strings.Clone(value)) // A part of the request's body would keep all of it in memory.
+			}
+		}
+	}
+	return all
 }
 
 // Get returns the value of a field, or "".

@@ -25,6 +25,15 @@ type Route struct {
 	Fields []Field
 	// Handle answers a valid request. If it returns an error, it must not have written anything.
 	Handle func(*Request) error
+	// Correct, if set, answers a request that is invalid only in fields that people type. Otherwise it is refused.
+	// [Request.Values] lacks the invalid fields.
+	Correct func(*Request, *Mistake) error
+}
+
+// WithCorrection returns the route with [Route.Correct].
+func (r Route) WithCorrection(correct func(*Request, *Mistake) error) Route {
+	r.Correct = correct
+	return r
 }
 
 // Get returns a route with the method GET.
@@ -81,7 +90,7 @@ func (r *Route) match(path string) (url.Values, bool) {
 	return values, true
 }
 
-// read adds the fields of a request to those of its path, and checks them all.
+// read adds the fields of a request to those of its path.
 func (r *Route) read(w http.ResponseWriter, raw *http.Request, values url.Values) (url.Values, *Error) {
 	encoded, refusal := r.encoded(w, raw)
 	if refusal != nil {
@@ -92,18 +101,34 @@ func (r *Route) read(w http.ResponseWriter, raw *http.Request, values url.Values
 		return nil, invalid("Its fields are not encoded correctly.")
 	}
 	for name, list := range sent {
-		if r.field(name) != nil && !values.Has(name) {
+		isOnce := name == onceField.Name && onceField.problem(list) == ""
+		if isOnce || r.field(name) != nil && !values.Has(name) {
 			values[name] = list
 		} else if r.Method == http.MethodPost {
 			return nil, invalid("It has a field that this page does not know.")
 		}
 	}
-	for _, f := range r.Fields {
-		if problem := f.problem(values[f.Name]); problem != "" {
-			return nil, invalid("The field “" + f.Name + "” " + problem + ".")
-		}
-	}
 	return values, nil
+}
+
+// checkValues returns the first mistake, if the route can correct it. It moves all mistaken fields out of the values.
+func (r *Route) checkValues(request *Request) (first *Mistake, _ *Error) {
+	for _, f := range r.Fields {
+		values := request.Values[f.Name]
+		problem := f.problem(values)
+		switch {
+		case problem == "":
+			continue
+		case !f.IsTyped || r.Correct == nil || len(values) > max(f.Repeats, 1):
+			return nil, invalid("The field “" + f.Name + "” " + problem + ".")
+		case first == nil:
+			first = &Mistake{f.Name, "The value " + problem + "."}
+		}
+		text := request.Get(f.Name)
+		request.mistaken.Set(f.Name, strings.ToValidUTF8(text[:min(len(text), f.Max)], ""))
+		request.Values.Del(f.Name)
+	}
+	return first, nil
 }
 
 // encoded returns the query of a GET request, or the body of a POST request.

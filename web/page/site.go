@@ -3,7 +3,9 @@
 // security headers, the layout, the style sheet and the error pages.
 //
 // Templates escape everything, and the Content-Security-Policy allows only the site's own files, so a page has no
-// inline script and no style attribute. No refusal repeats the value of a field.
+// inline script and no style attribute. No refusal repeats the value of a field, except in the field itself.
+//
+// A form that is submitted twice acts once, and gets the same answer twice; see [Request.RememberAnswer].
 package page
 
 import (
@@ -35,6 +37,8 @@ type Config struct {
 	Inspect func(r *http.Request, free url.Values) (refusalID string)
 	// Visitor, if set, returns the address of a client for the log, and the network that counts as one client.
 	Visitor func(*http.Request) (netip.Addr, netip.Prefix)
+	// SessionCookie is the name of the cookie that tells sessions apart.
+	SessionCookie string
 	// Log gets the lines of [Request.LogFailure]. If it is nil, slog's default is used.
 	Log *slog.Logger
 }
@@ -43,9 +47,10 @@ type Config struct {
 type Part struct {
 	Routes []Route
 	// Files has the directories templates and assets. templates/NAME.html is the content of the page NAME, and can use
-	// what templates/shared*.html define. assets/NAME is served as /assets/NAME. Names are unique within a site.
+	// what templates/shared*.html of the part and of this package define. assets/NAME is served as /assets/NAME. Names
+	// are unique within a site.
 	Files fs.FS
-	// Funcs are the functions of the part's templates, in addition to link ([Site.Link]) and asset.
+	// Funcs are the functions of the part's templates, in addition to link ([Site.Link]), asset and once.
 	Funcs template.FuncMap
 }
 
@@ -58,6 +63,8 @@ type Site struct {
 	policy   string
 	origins  http.CrossOriginProtection
 	failures failureLog
+
+	submissions submissions
 }
 
 // New returns a site. It fails if a template is invalid or a route would accept a value of unlimited size.
@@ -67,6 +74,7 @@ func New(config Config, parts ...Part) (*Site, error) {
 	}
 	config.Log = cmp.Or(config.Log, slog.Default())
 	s := &Site{config: config, pages: map[string]*template.Template{}, assets: map[string]asset{}}
+	s.submissions.running = map[[2]string]chan struct{}{}
 	s.policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
 		"base-uri 'none'; frame-ancestors 'none'; form-action " +
 		strings.Join(append([]string{"'self'"}, config.FormTargets...), " ")
@@ -143,7 +151,7 @@ func (s *Site) begin(w http.ResponseWriter, raw *http.Request) *Request {
 	if s.config.HTTPS {
 		h.Set("Strict-Transport-Security", "max-age=31536000")
 	}
-	return &Request{Request: raw, Writer: w, Site: s}
+	return &Request{Request: raw, Writer: w, Site: s, mistaken: url.Values{}}
 }
 
 func (s *Site) run(r *Request, path string) error {
@@ -160,11 +168,23 @@ func (s *Site) run(r *Request, path string) error {
 	if r.Values, refusal = route.read(r.Writer, r.Request, inPath); refusal != nil {
 		return r.refuse(refusal)
 	}
+	formID := r.Get(onceField.Name)
+	r.Values.Del(onceField.Name)
+	mistake, refusal := route.checkValues(r)
+	if refusal != nil {
+		return r.refuse(refusal)
+	}
 	if s.config.Inspect != nil {
 		if id := s.config.Inspect(r.Request, route.free(r.Values)); id != "" {
 			return &Error{Status: http.StatusForbidden, Title: "The firewall refused this request", ID: id,
 				Text: "Nothing was changed.", Hint: "If this is a mistake, give the id to your operator."}
 		}
+	}
+	switch {
+	case mistake != nil:
+		return route.Correct(r, mistake)
+	case formID != "":
+		return s.handleOnce(r, formID, route.Handle)
 	}
 	return route.Handle(r)
 }

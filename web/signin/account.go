@@ -83,6 +83,7 @@ func (p *Pages) changeAccount(r *page.Request, s *session.Session, event wire.Ac
 	if err != nil {
 		return err
 	}
+	r.RememberAnswer()
 	return p.goTo(r, "/me?done="+done)
 }
 

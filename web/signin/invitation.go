@@ -13,13 +13,22 @@ import (
 
 // showInvitation shows a form that a script fills from the link's fragment, which no server or proxy gets to see.
 func (p *Pages) showInvitation(r *page.Request) error {
-	return render(r, http.StatusOK, "invite", "Your invitation", nil)
+	return render(r, http.StatusOK, "invite", "Your invitation", invitationForm{})
+}
+
+// invitationForm is what the page "invite" shows.
+type invitationForm struct {
+	Entered string
+	Problem *page.Error
 }
 
 // chooseMethod changes nothing, so a mail scanner that follows the link and runs its script does no harm.
 func (p *Pages) chooseMethod(r *page.Request) error {
 	o, err := p.invited(r, r.Get("invitation"))
-	if err != nil {
+	if errors.Is(err, account.ErrNoInvitation) {
+		problem, _ := errors.AsType[*page.Error](p.explain(r, err))
+		return render(r, problem.Status, "invite", problem.Title, invitationForm{r.Get("invitation"), problem})
+	} else if err != nil {
 		return err
 	}
 	return render(r, http.StatusOK, "invite-choice", "Choose how to sign in", o)

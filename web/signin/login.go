@@ -32,6 +32,7 @@ func (p *Pages) showLoginCode(r *page.Request) error {
 	if err != nil {
 		return err
 	}
+	r.RememberAnswer()
 	code := p.Sessions.NewCode(s, r.Get("key"))
 	return render(r, http.StatusOK, "login", "Your code", loginView{Account: a, Code: code})
 }

@@ -83,7 +83,7 @@ var (
 	credentialField = page.Match("credential", 43, `[A-Za-z0-9_-]+`, "one of your credentials").Required()
 
 	nameField       = page.Secret("name", 256) // people also type their password into it
-	passwordField   = page.Secret("password", password.MaxBytes).Required()
+	passwordField   = page.Secret("password", password.MaxBytes).Required().Typed()
 	codeField       = page.Secret("code", 64).Required()
 	invitationField = page.Secret("invitation", 512)
 	ticketField     = page.Secret("ticket", 4<<10).Required()
@@ -93,11 +93,13 @@ var (
 // Part returns the routes and files of the pages. A method that is switched off has no routes.
 func (p *Pages) Part() page.Part {
 	routes := []page.Route{
-		page.Get("/signin", p.showSignIn, nextField, page.Enum("done", "out"), page.Enum("again", "yes")),
+		page.Get("/signin", p.showSignIn, nextField, page.Enum("done", "out"), page.Enum("again", "yes"),
+			page.Secret("problem", 4<<10)),
 		page.Post("/signout", p.signOut),
 		page.Get("/invite", p.showInvitation),
 		// At /invite itself, a second link would differ only in its fragment, and the browser would not load it.
 		page.Post("/invite/open", p.chooseMethod, invitationField.Required()),
+		page.Get("/invite/open", p.leadTo("/invite")),
 		page.Get("/me", p.showAccount, page.Enum("done", "added", "removed", "replaced", "cleared")),
 		page.Get("/me/remove", p.askToRemoveCredential, credentialField),
 		page.Post("/me/remove", p.removeCredential, credentialField),
@@ -118,19 +120,26 @@ func (p *Pages) Part() page.Part {
 	}
 	if p.allows(wire.MethodPassword) {
 		routes = append(routes,
-			page.Post("/signin/password", p.signInWithPassword, nameField, passwordField, codeField, nextField),
+			page.Post("/signin/password", p.signInWithPassword, nameField, passwordField, codeField, nextField).
+				WithCorrection(p.correctSignIn),
+			page.Get("/signin/password", p.leadTo("/signin")),
 			page.Get("/new/password", p.beginNewPassword),
+			page.Get("/new/password/form", p.beginNewPassword),
 			page.Post("/new/password/form", p.beginNewPassword, invitationField),
 			page.Post("/new/password", p.setPassword, invitationField, ticketField, passwordField, codeField,
-				page.Secret("repeated", password.MaxBytes)))
+				page.Secret("repeated", password.MaxBytes).Typed()).WithCorrection(p.checkNewPassword))
 	}
 	if p.allows(wire.MethodProvider) {
 		callback := page.Get(CallbackPath, p.returnFromProvider, page.Secret("code", 8<<10), page.Secret("state", 256),
 			page.Secret("error", 256), page.Secret("error_description", 8<<10))
-		routes = append(routes, page.Post("/signin/provider", p.leaveForProvider, invitationField, nextField), callback)
+		routes = append(routes, page.Post("/signin/provider", p.leaveForProvider, invitationField, nextField),
+			page.Get("/signin/provider", p.leadTo("/signin")), callback)
 	}
 	for i, route := range routes {
 		routes[i].Handle = func(r *page.Request) error { return p.explain(r, route.Handle(r)) }
+		if route.Correct != nil {
+			routes[i].Correct = func(r *page.Request, m *page.Mistake) error { return p.explain(r, route.Correct(r, m)) }
+		}
 	}
 	return page.Part{Routes: routes, Files: files, Funcs: map[string]any{
 		"passkeys":  func() bool { return p.allows(wire.MethodPasskey) },
@@ -158,6 +167,11 @@ func (p *Pages) goTo(r *page.Request, path string) error {
 		return r.JSON(http.StatusOK, map[string]string{"next": p.URL.String() + path})
 	}
 	return r.Redirect(p.URL.String() + path)
+}
+
+// leadTo returns a handler for an address that a form leaves in the address bar, where somebody may press Enter.
+func (p *Pages) leadTo(path string) func(*page.Request) error {
+	return func(r *page.Request) error { return p.goTo(r, path) }
 }
 
 // typedName returns the name of the account that a visitor means.

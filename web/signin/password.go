@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"strconv"
 	"strings"
 	"time"
 
@@ -27,15 +26,15 @@ var (
 func (p *Pages) signInWithPassword(r *page.Request) error {
 	name, network := typedName(r), firewall.Network(firewall.Address(r.Request))
 	a := new(account.Account)
-	again := func(status int, cause error, problem string) error {
-		id := logFailure(r, p.refuse(a.Name, cause))
-		return p.renderSignIn(r, status, signInForm{Name: r.Get("name"), Problem: problem + " Id: " + id})
+	again := func(cause error, failed failedTry) error {
+		failed.Status = cmp.Or(failed.Status, http.StatusForbidden)
+		failed.Problem += " Id: " + logFailure(r, p.refuse(a.Name, cause))
+		return p.returnToSignIn(r, failed)
 	}
 	if wait := p.Delays.Begin(name, network, p.Now()); wait > 0 {
 		seconds := int((wait + time.Second - 1) / time.Second)
-		r.Writer.Header().Set("Retry-After", strconv.Itoa(seconds))
-		return again(http.StatusTooManyRequests, errDelayed,
-			"There were too many wrong tries from your address. Try again in "+inWords(seconds)+".")
+		return again(errDelayed, failedTry{Status: http.StatusTooManyRequests, RetryAfter: seconds,
+			Problem: "There were too many wrong tries from your address. Try again in " + inWords(seconds) + "."})
 	}
 	var in admission
 	a, err := p.readOrBlank(r, name)
@@ -47,15 +46,19 @@ func (p *Pages) signInWithPassword(r *page.Request) error {
 	}
 	switch {
 	case errors.Is(err, errWrong):
-		return again(http.StatusForbidden, err, "The name, the password or the code is wrong.")
+		return again(err, failedTry{Problem: "The name, the password or the code is wrong."})
 	case errors.Is(err, errSpentCode):
-		return again(http.StatusForbidden, err, "This code has been used. Wait for the next one.")
+		return again(err, failedTry{Problem: "This code has been used. Wait for the next one."})
 	case err != nil:
 		p.Delays.Cancel(name, network)
 		return err
 	}
 	p.Delays.Succeed(name, network)
 	return p.goTo(r, r.Get("next"))
+}
+
+func (p *Pages) correctSignIn(r *page.Request, m *page.Mistake) error {
+	return p.returnToSignIn(r, failedTry{Status: http.StatusBadRequest, Problem: "Check the password. " + m.Text})
 }
 
 func inWords(seconds int) string {
@@ -102,9 +105,10 @@ func (p *Pages) checkPassword(r *page.Request, a *account.Account) (admission, e
 // passwordForm is what the page "password" shows.
 type passwordForm struct {
 	*owner
-	Ticket, Problem string
-	Seed            string // in groups of four
-	Picture         picture
+	Ticket  string
+	Seed    string // in groups of four
+	Picture picture
+	Mistake *page.Mistake
 }
 
 func (p *Pages) beginNewPassword(r *page.Request) error {
@@ -112,11 +116,11 @@ func (p *Pages) beginNewPassword(r *page.Request) error {
 	if err != nil {
 		return err
 	}
-	return p.renderNewPassword(r, o, password.NewSeed(), "")
+	return p.renderNewPassword(r, o, password.NewSeed(), nil)
 }
 
-func (p *Pages) renderNewPassword(r *page.Request, o *owner, seed password.Seed, problem string) (err error) {
-	f := passwordForm{owner: o, Ticket: p.tickets.Seal(o.purpose("new password"), seed), Problem: problem}
+func (p *Pages) renderNewPassword(r *page.Request, o *owner, seed password.Seed, m *page.Mistake) (err error) {
+	f := passwordForm{owner: o, Ticket: p.tickets.Seal(o.purpose("new password"), seed), Mistake: m}
 	for text := seed.Text(); text != ""; text = text[4:] {
 		f.Seed += text[:4] + " "
 	}
@@ -124,14 +128,17 @@ func (p *Pages) renderNewPassword(r *page.Request, o *owner, seed password.Seed,
 		return err
 	}
 	status := http.StatusOK
-	if problem != "" {
+	if m != nil {
 		status = http.StatusUnprocessableEntity
 	}
 	return render(r, status, "password", "Set a password", f)
 }
 
-// setPassword stores a password only together with a seed for which the person has shown a code.
-func (p *Pages) setPassword(r *page.Request) error {
+func (p *Pages) setPassword(r *page.Request) error { return p.checkNewPassword(r, nil) }
+
+// checkNewPassword stores a password only if its form has no mistake, and only together with a seed for which the
+// person has shown a code.
+func (p *Pages) checkNewPassword(r *page.Request, mistake *page.Mistake) error {
 	o, err := p.owner(r)
 	if err != nil {
 		return err
@@ -142,16 +149,20 @@ func (p *Pages) setPassword(r *page.Request) error {
 		return err
 	}
 	step, right := seed.Match(r.Get("code"), p.Now())
+	again := func(field, text string) error {
+		return p.renderNewPassword(r, o, seed, &page.Mistake{Field: field, Text: text})
+	}
 	switch {
+	case mistake != nil:
+		return again(mistake.Field, mistake.Text)
 	case r.Get("password") != r.Get("repeated"):
-		return p.renderNewPassword(r, o, seed, "The two passwords differ.")
+		return again("repeated", "The two passwords differ.")
 	case !right:
-		return p.renderNewPassword(r, o, seed, "The code is wrong. Check that the clock of your device is right.")
+		return again("code", "The code is wrong. Check that the clock of your device is right.")
 	}
 	hash, err := p.Hasher.Hash(r.Context(), r.Get("password"))
 	if errors.Is(err, password.ErrShort) {
-		return p.renderNewPassword(r, o, seed,
-			fmt.Sprintf("The password needs at least %d characters.", password.MinCharacters))
+		return again("password", fmt.Sprintf("The password needs at least %d characters.", password.MinCharacters))
 	} else if err != nil {
 		return err
 	}

@@ -3,6 +3,7 @@ package signin
 import (
 	"errors"
 	"net/http"
+	"strconv"
 	"time"
 
 	"github.com/sealmq/sealmq/client"
@@ -28,6 +29,9 @@ func (p *Pages) cookie(kind string) *http.Cookie {
 	}
 	return c
 }
+
+// SessionCookie returns the name of the cookie of a session.
+func (p *Pages) SessionCookie() string { return p.cookie(sessionCookie).Name }
 
 // setCookie sets a cookie until the browser is closed. An empty value deletes it.
 func (p *Pages) setCookie(r *page.Request, kind, value string) {
@@ -67,7 +71,8 @@ func (p *Pages) ConsoleSession(r *page.Request) (*console.Session, error) {
 
 func (p *Pages) describe(r *page.Request, s *session.Session) *console.Session {
 	who := &console.Session{
-		Name: "person/" + s.Name, Role: console.Role(p.Sessions.Standing(s).Role),
+		ID: s.ID, Name: "person/" + s.Name, Role: console.Role(p.Sessions.Standing(s).Role),
+		Issuer: p.Issuer.Principal(),
 		Links: []page.Link{
 			{Text: "Your account", URL: r.Site.Link("/me")},
 			{Text: "Sign out", URL: r.Site.Link("/signout"), Post: true},
@@ -140,6 +145,7 @@ func (p *Pages) admit(r *page.Request, in admission) error {
 	if err != nil {
 		return err
 	}
+	r.RememberAnswer()
 	p.Sessions.End(p.session(r))
 	token, err := p.Sessions.Begin(a, c, in.method, in.proved)
 	if err == nil {
@@ -170,11 +176,32 @@ type signInForm struct {
 
 // showSignIn leads somebody who has signed in meanwhile, as in another tab, to the page that was asked for.
 func (p *Pages) showSignIn(r *page.Request) error {
-	next := r.Get("next")
-	if s := p.session(r); s != nil && r.Get("again") == "" && (s.IsRecent(p.Now()) || !isProtectedStep(next)) {
+	next, insists := r.Get("next"), r.Get("again") != "" || r.Get("problem") != ""
+	if s := p.session(r); s != nil && !insists && (s.IsRecent(p.Now()) || !isProtectedStep(next)) {
 		return p.goTo(r, next)
 	}
-	return p.renderSignIn(r, http.StatusOK, signInForm{SignedOut: r.Get("done") == "out"})
+	var failed failedTry
+	if _, err := p.tickets.Open(failedTryPurpose, r.Get("problem"), &failed); err != nil {
+		return p.renderSignIn(r, http.StatusOK, signInForm{SignedOut: r.Get("done") == "out"})
+	}
+	if failed.RetryAfter > 0 {
+		r.Writer.Header().Set("Retry-After", strconv.Itoa(failed.RetryAfter))
+	}
+	return p.renderSignIn(r, failed.Status, signInForm{Name: failed.Name, Problem: failed.Problem})
+}
+
+// A failedTry is a sign-in with a password that has failed. The browser carries it to the sign-in page in a ticket, so
+// that nobody can forge its text, and a reload does not send the password again.
+type failedTry struct {
+	Status, RetryAfter int
+	Name, Problem      string
+}
+
+const failedTryPurpose = "failed try"
+
+func (p *Pages) returnToSignIn(r *page.Request, failed failedTry) error {
+	failed.Name = r.Get("name")
+	return p.goTo(r, r.Site.Link("/signin", "next", r.Get("next"), "problem", p.tickets.Seal(failedTryPurpose, failed)))
 }
 
 func (p *Pages) renderSignIn(r *page.Request, status int, f signInForm) error {

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict'
 import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { after, before, test } from 'node:test'
+import { failMessages, has, openConsole, press, refreshUntil, shows } from './console.js'
 import { checkPage, eventually, openPage, screenshot, startBrowser, startCluster } from './harness.js'
 
 /** Markup that would leave an element behind, or open a dialog, wherever a page failed to escape it. */
@@ -60,7 +61,9 @@ async function fill() {
   await Promise.all([
     sendLines('mailer.newsletter', 1200),
     sendLines('billing.refunds', 7),
-    sendLines('billing.invoices', 4).then(() => failMessages('billing.invoices', 4, 'the tax service is down')),
+    sendLines('billing.invoices', 4).then(() =>
+      failMessages(cluster, 'billing.invoices', 4, 'the tax service is down'),
+    ),
     as(
       'shop',
       'send',
@@ -71,65 +74,23 @@ async function fill() {
       '--content-type',
       hostile,
     )
-      .then(() => failMessages('billing', 1, hostile))
+      .then(() => failMessages(cluster, 'billing', 1, hostile))
       .then(() => sendLines('billing', 3)),
   ])
   await sendLines('billing.invoices', 2, '--delay', '2h')
   await eventually(async () => (await sealmq('mailbox', 'ls', '--trouble', 'any')).includes('mailer.newsletter'))
 }
 
-async function failMessages(mailbox, count, reason) {
-  const program = ['sh', '-c', 'printf %s "$0" >&2; exit 1', reason]
-  const worker = cluster.start(process.env.SEALMQ, [
-    '--as',
-    'billing',
-    'work',
-    mailbox,
-    '--record-stderr',
-    '--',
-    ...program,
-  ])
-  await eventually(async () => (await json('mailbox', 'show', mailbox)).dead === count)
-  await worker.stop()
-}
-
-/** Starts a console, and opens its link. */
-async function openConsole(name) {
-  const program = cluster.start(process.env.SEALMQ, ['--as', name, 'console'])
-  const [link, base] = await program.line(/(http:\S+)\/open\?code=\w+(?=\n)/)
-  const page = await openPage(browser)
-  await page.clock.install()
-  await page.goto(link)
-  return { program, page, link, base, go: (path) => page.goto(base + path) }
-}
-
 before(async () => {
   ;[cluster, browser] = await Promise.all([startCluster(), startBrowser()])
   await fill()
-  ;[admin, billing] = await Promise.all([openConsole('admin'), openConsole('billing')])
+  ;[admin, billing] = await Promise.all(['admin', 'billing'].map((name) => openConsole(cluster, browser, name)))
 })
 
 after(async () => {
   await browser?.close()
   await cluster?.stop()
 })
-
-const shows = (page, text) => page.locator('main').getByText(text).first().waitFor()
-
-/** Clicks a button or link, and waits for the page that it leads to. */
-async function press(page, name) {
-  const target = page.locator('main').getByRole('button', { name }).or(page.locator('main').getByRole('link', { name }))
-  await Promise.all([page.waitForEvent('load'), target.first().click()])
-}
-
-/** Advances the page's clock, so that it refreshes itself, until a condition holds. */
-const refreshUntil = (page, holds) =>
-  eventually(async () => {
-    await page.clock.fastForward(5000)
-    return holds()
-  })
-
-const has = async (page, selector, text) => (await page.locator(selector).innerText()).includes(text)
 
 /** Checks a page in light on a desk and in dark on a phone, and that no text has become an element. */
 async function inspect(page, name) {
@@ -225,6 +186,10 @@ test('every page is accessible in light and dark, fits a phone, and shows hostil
     await refreshUntil(who.page, async () => (await who.page.locator('main').getByText(text).count()) > 0)
     await inspect(who.page, picture)
   }
+  await admin.go('/report')
+  const warnings = await admin.page.locator('.tiles > :has-text("Warnings") b').innerText()
+  assert.equal(Number(warnings), await admin.page.locator('.findings > .warning').count())
+  assert.doesNotMatch(await admin.page.locator('.controls').innerText(), /^[A-Za-z]+(_[a-z]+)+$/m)
   // The body, the content type, the header's value and the last error.
   await billing.go('/inbox/billing/1')
   assert.equal((await billing.page.locator('main').innerText()).split(hostile).length - 1, 4)
@@ -280,7 +245,7 @@ test('an address stays on one line on a phone', async (t) => {
   t.after(() => page.setViewportSize(size))
   await page.setViewportSize({ width: 390, height: 844 })
   await go('/connections')
-  const address = page.locator('td.claim small').first()
+  const address = page.locator('td.claim .address').first()
   const lines = await address.evaluate((element) => {
     const range = element.ownerDocument.createRange()
     range.selectNodeContents(element)
@@ -404,5 +369,8 @@ test('the overview works without a quorum, and says when it is out of date', asy
   await shows(page, 'n2: unreachable')
   await inspect(page, 'no-quorum')
   assert.equal(await program.stop(), 0)
-  await refreshUntil(page, () => has(page, '#live-state', 'Not updated since'))
+  await refreshUntil(page, () => has(page, '#live-state', 'The console does not answer'))
+  const banners = await page.locator('.health:visible h2').allInnerTexts()
+  assert.deepEqual(banners, ['The state of the cluster is not known'])
+  await inspect(page, 'stale')
 })

@@ -152,6 +152,14 @@ export async function openPage(browser, options = {}) {
   return page
 }
 
+/** Makes a page submit each form twice, as after a double click. The browser then sees only the second answer. */
+export function submitTwice(page) {
+  return page.route('**', async (route) => {
+    if (route.request().method() === 'POST') await route.fetch({ maxRedirects: 0, timeout: patience })
+    await route.continue()
+  })
+}
+
 /**
  * Fails if the page has had problems, violates a rule of axe-core, or is wider than its window. runOnly selects rules.
  */
@@ -162,6 +170,7 @@ export async function checkPage(page, runOnly) {
     return violations.map((v) => `${v.id}: ${v.nodes.map((n) => `${n.html} ${n.failureSummary}`).join('\n')}`)
   }, runOnly)
   assert.deepEqual([...page.problems, ...violations], [], page.url())
+  assert.equal(await page.locator('form[method=post]:not(:has([name=once]))').count(), 0, 'a form could act twice')
   const beyond = await page.evaluate(() => document.documentElement.scrollWidth - window.innerWidth)
   assert.ok(beyond <= 0, `${page.url()} is ${beyond} pixels wider than its window`)
   const cutOff = await page.locator('.scroll :is(button, .button)').evaluateAll((buttons) => {

@@ -1,5 +1,5 @@
 // sealmq-web between nginx and three nodes: passkeys with Chromium's virtual authenticator, one-time codes from
-// oathtool, and oidc-provider as the company's provider. The last test runs without nginx.
+// oathtool, and oidc-provider as the company's provider. The last tests run without nginx.
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import { createPrivateKey } from 'node:crypto'
@@ -7,7 +7,16 @@ import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { after, before, test } from 'node:test'
 import scan from 'jsqr'
-import { checkPage, eventually, freePort, openPage, screenshot, startBrowser, startCluster } from './harness.js'
+import {
+  checkPage,
+  eventually,
+  freePort,
+  openPage,
+  screenshot,
+  startBrowser,
+  startCluster,
+  submitTwice,
+} from './harness.js'
 import { startNginx } from './nginx.js'
 import { startProvider } from './provider.js'
 
@@ -108,6 +117,12 @@ async function enrolPasskey(page, name, role) {
 async function usePasskey(page, name) {
   await press(page, 'Sign in with a passkey')
   await signedIn(page, name)
+}
+
+/** Returns the one-time code of a seed, some seconds from now. */
+function codeOf(seed, ahead = 0) {
+  const at = `@${Math.floor(Date.now() / 1000) + ahead}`
+  return execFileSync('oathtool', ['--totp', '--base32', '--now', at, seed], { encoding: 'utf8' }).trim()
 }
 
 /** Returns the text of the QR code on a page. */
@@ -249,15 +264,11 @@ test('a password works with the codes of oathtool, and she manages her credentia
   const uri = new URL(await scanCode(page))
   const seed = await page.locator('#seed').innerText()
   assert.equal(uri.href, `otpauth://totp/SealMQ:dee@localhost?secret=${seed.replaceAll(' ', '')}&issuer=SealMQ`)
-  const code = (ahead) => {
-    const at = `@${Math.floor(Date.now() / 1000) + ahead}`
-    return execFileSync('oathtool', ['--totp', '--base32', '--now', at, seed], { encoding: 'utf8' }).trim()
-  }
   const password = `<script>"größer" & 'or' 1=1; --`
   await check(page, 'password')
   await page.getByLabel(/^Password/).fill(password)
   await page.getByLabel('Repeat it').fill(password)
-  const first = code(0)
+  const first = codeOf(seed)
   await page.getByLabel('Code from').fill(first)
   await press(page, 'Save the password')
   await signedIn(page, 'dee')
@@ -272,7 +283,9 @@ test('a password works with the codes of oathtool, and she manages her credentia
   await signIn(first)
   await problem(page, /This code has been used|the code is wrong/) // the latter on a slow machine
   await check(page, 'wrong')
-  await signIn(code(30))
+  assert.equal((await page.reload()).request().method(), 'GET', 'a reload sends the password again')
+  assert.equal(await page.getByLabel('Name').inputValue(), 'dee')
+  await signIn(codeOf(seed, 30))
   await signedIn(page, 'dee')
 
   await plugIn(page, { defaultBackupEligibility: true, defaultBackupState: true })
@@ -362,9 +375,9 @@ test('a click after a restart leads through the sign-in to its confirmation', as
   await ivy.getByText('Nothing was changed').waitFor()
   await check(ivy, 'pending')
   await usePasskey(ivy, 'ivy')
-  await heading(ivy, 'Set pause=receive on depot?')
+  await heading(ivy, 'Pause receiving on depot?')
   assert.doesNotMatch(await cluster.sealmq('audit', 'ls', '--by', 'person/ivy'), /pause/)
-  await press(ivy, 'Set')
+  await press(ivy, 'Pause')
   await ivy.getByText('Receiving is paused.').first().waitFor()
 
   // The form of the settings is the longest, and it has to fit into a cookie and through nginx.
@@ -382,6 +395,25 @@ test('a click after a restart leads through the sign-in to its confirmation', as
   await heading(ivy, 'Add a passkey?')
   assert.equal(await ivy.getByLabel('Name of the passkey').inputValue(), 'Spare')
   await check(ivy, 'question')
+})
+
+test('a viewer reads the pages of a mailbox and the report, and leaves no refusal in the audit log', async (t) => {
+  await cluster.sealmq('--as', 'depot', 'send', 'depot', 'later', '--delay', '1h')
+  const page = await open(t)
+  await plugIn(page)
+  await enrolPasskey(page, 'val', 'viewer')
+  for (const [path, text] of [
+    ['/mailboxes', 'depot'],
+    ['/mailboxes/depot', 'No. 1'],
+    ['/mailboxes/depot/settings', 'backoff-max'],
+    ['/report', 'Controls shown'],
+  ]) {
+    await page.goto(url + path)
+    await page.locator('main').getByText(text).first().waitFor()
+    assert.equal(await page.locator('main').locator('[action*="/do/"], [href*="/do/"], [href*="/inbox"]').count(), 0)
+    await screenshot(page, `viewer${path.replaceAll('/', '-')}`)
+  }
+  assert.doesNotMatch(await cluster.sealmq('audit', 'ls', '--by', 'person/val'), /refused/)
 })
 
 test('sealmq login gives her terminal her access, and overwrites no context', async (t) => {
@@ -434,13 +466,45 @@ test('SIGTERM stops it cleanly', async () => {
 
 test('a passkey also works at http://localhost, without a proxy', async (t) => {
   const port = await freePort()
+  url = `http://localhost:${port}`
   const config = join(cluster.home, 'web', 'direct.toml')
-  await writeFile(config, `url = "http://localhost:${port}"\nlisten = "127.0.0.1:${port}"`)
+  await writeFile(config, `url = "${url}"\nrate_limit = 1000\nlisten = "127.0.0.1:${port}"`)
   await cluster.start(process.env.SEALMQ_WEB, ['--config', config]).line(/is ready at/)
   const page = await open(t)
   await plugIn(page)
   await enrolPasskey(page, 'gil')
   await signOut(page)
   await usePasskey(page, 'gil')
-  assert.equal(page.url(), `http://localhost:${port}/`)
+  assert.equal(page.url(), `${url}/`)
+})
+
+test('a password that is saved twice enrols her, also without scripts', async (t) => {
+  const page = await open(t, { javaScriptEnabled: false })
+  await submitTwice(page)
+  await page.goto(`${url}/invite`)
+  await page.getByLabel('Invitation').fill((await invite('hal')).split('#')[1])
+  await press(page, 'Continue')
+  await press(page, 'Set a password')
+  await page.getByLabel(/^Password/).fill('twelve characters')
+  await page.getByLabel('Repeat it').fill('twelve characters')
+  await page.getByLabel('Code from').fill(codeOf(await page.locator('#seed').innerText(), 30))
+  await press(page, 'Save the password')
+  await signedIn(page, 'hal')
+})
+
+test('an action that locks her out warns first, and is reported as done', async (t) => {
+  for (const [name, path, verb, result] of [
+    ['kim', '/do/remove-account?who=kim', 'Remove', 'Removed the account of kim.'],
+    ['lou', '/do/block?who=issuer/web', 'Block', 'Blocked issuer/web.'],
+  ]) {
+    const page = await open(t)
+    await plugIn(page)
+    await enrolPasskey(page, name)
+    await page.goto(url + path)
+    assert.match(await page.locator('#danger').innerText(), /locked out/)
+    await screenshot(page, `lock-out-${verb}`)
+    await press(page, verb)
+    assert.ok((await page.locator('#result').innerText()).startsWith(result))
+    await check(page, `locked-out-${verb}`)
+  }
 })

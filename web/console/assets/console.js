@@ -1,15 +1,15 @@
 // Refreshes the elements that have data-live, shows local times, copies commands, and focuses the search on "/".
 
 const refreshEvery = 5000
-/** A region is left alone for this long after the pointer has moved over one of its rows, links or buttons. */
-const aimingFor = 3000
+/** A refresh that takes longer than this makes the page stale. */
+const overdueAfter = 8000
 
 const state = document.getElementById('live-state')
 const toggle = document.getElementById('live-switch')
+const warning = document.getElementById('stale')
 let paused = false
+let refreshing = false
 let updated = new Date()
-/** @type {{target: Element, at: number} | undefined} */
-let aimed
 
 /** @type {Intl.DateTimeFormatOptions} */
 const minute = { hour: '2-digit', minute: '2-digit', hourCycle: 'h23' }
@@ -63,29 +63,58 @@ function patch(old, fresh) {
   }
 }
 
+/** Returns the row or button under the pointer, if a click there does something. */
+const findAimed = () => document.querySelector('main :is(tbody tr:has(a, button), form button, .button):hover')
+
 /**
- * Reports whether the user has the focus or a selection in a region, or is about to click there.
+ * Reports whether the user has the focus or a selection in a region.
  * @param {Element} region
  */
 function inUse(region) {
   const selection = getSelection()
   if (selection && !selection.isCollapsed && selection.containsNode(region, true)) return true
-  if (aimed && Date.now() - aimed.at < aimingFor && region.contains(aimed.target)) return true
   return region.querySelector(':focus-visible') !== null
 }
 
 /**
- * @param {string} text
- * @param {boolean} stale
+ * Refreshes a region, unless that would disturb the user or change what is under the pointer. It reports whether the
+ * region is up to date.
+ * @param {HTMLElement} region
+ * @param {Element} fresh
  */
-function say(text, stale = false) {
-  if (!state || state.textContent === text) return
-  state.textContent = text
-  state.classList.toggle('stale', stale)
+function update(region, fresh) {
+  const aimed = findAimed()
+  const always = region.dataset.live === 'always'
+  if (!always && (inUse(region) || region.contains(aimed))) return false
+  const before = region.cloneNode(true)
+  const top = aimed?.getBoundingClientRect().top ?? 0
+  patch(region, fresh)
+  const moved = aimed?.isConnected ? aimed.getBoundingClientRect().top - top : 0
+  if (Math.abs(moved) < 1) return true
+  if (always) scrollBy(0, moved)
+  else patch(region, before)
+  return always
 }
 
-async function refresh() {
-  const since = `Not updated since ${updated.toLocaleTimeString()}`
+/**
+ * @param {string} text
+ * @param {boolean} stale whether all of the page may be out of date
+ */
+function say(text, stale) {
+  document.body.classList.toggle('stale', stale)
+  if (warning) warning.hidden = true
+  if (state && state.textContent !== text) state.textContent = text
+}
+
+/** @param {string} reason */
+function sayFailure(reason) {
+  if (paused || !warning) return
+  warning.textContent = `Not updated since ${updated.toLocaleTimeString()}. ${reason}.`
+  say(warning.textContent, true)
+  warning.hidden = false
+}
+
+async function fetchAndUpdate() {
   let response
   let fresh
   try {
@@ -93,42 +122,58 @@ async function refresh() {
     response = await fetch(location.href, { headers: { 'Sealmq-Refresh': '1' }, redirect: 'manual', signal })
     fresh = new DOMParser().parseFromString(await response.text(), 'text/html')
   } catch {
-    return say(`${since}. The console does not answer.`, true)
+    return sayFailure('The console does not answer')
   }
   if (paused) return
-  if (response.type === 'opaqueredirect') return say(`${since}. Reload the page to sign in again.`, true)
-  if (!response.ok) return say(`${since}. ${fresh.querySelector('h1')?.textContent ?? response.statusText}.`, true)
+  if (response.type === 'opaqueredirect') return sayFailure('Reload the page to sign in again')
+  if (!response.ok) return sayFailure(fresh.querySelector('h1')?.textContent ?? response.statusText)
   localizeTimes(fresh)
-  let held = false
-  for (const region of document.querySelectorAll('[data-live]')) {
+  for (const region of /** @type {NodeListOf<HTMLElement>} */ (document.querySelectorAll('[data-live]'))) {
     const replacement = fresh.getElementById(region.id)
-    if (inUse(region)) held = true
-    else if (replacement) patch(region, replacement)
+    const isCurrent = replacement !== null && update(region, replacement)
+    region.classList.toggle('held', !isCurrent)
   }
   updated = new Date()
-  say(held ? 'Live, except where you are working' : 'Live')
+  say(document.querySelector('.held') ? 'Live, except where you are working' : 'Live', false)
+}
+
+async function refresh() {
+  if (paused || refreshing || document.hidden) return
+  refreshing = true
+  const overdue = setTimeout(() => sayFailure('The answer is overdue'), overdueAfter)
+  try {
+    await fetchAndUpdate()
+  } finally {
+    clearTimeout(overdue)
+    refreshing = false
+  }
+}
+
+/** Refreshes a page at once that has not been refreshed for a while, such as one in a hidden tab. */
+function catchUp() {
+  if (paused || document.hidden) return
+  if (Date.now() - updated.getTime() > refreshEvery + overdueAfter) say('Updating', true)
+  void refresh()
 }
 
 if (state && toggle) {
-  say('Live')
+  say('Live', false)
   toggle.hidden = false
   toggle.addEventListener('click', () => {
     paused = !paused
     toggle.textContent = paused ? 'Resume updates' : 'Pause updates'
-    say(paused ? 'Paused' : 'Live')
+    say(paused ? 'Paused' : 'Updating', true)
+    catchUp()
   })
-  document.addEventListener('pointermove', ({ target }) => {
-    const aiming = target instanceof Element && target.closest('tr, a, button')
-    aimed = aiming ? { target, at: Date.now() } : undefined
-  })
+  document.addEventListener('visibilitychange', catchUp)
   const tick = async () => {
-    if (!paused && !document.hidden) await refresh()
+    await refresh()
     setTimeout(tick, refreshEvery)
   }
   setTimeout(tick, refreshEvery)
 }
 
-// A notice is shown once, so its id does not belong into bookmarks.
+// A notice belongs to one moment, so neither a reload nor a bookmark should have its id.
 const url = new URL(location.href)
 if (url.searchParams.has('done')) {
   url.searchParams.delete('done')

@@ -86,7 +86,6 @@ async function usePasskey(form) {
   } catch (error) {
     problem.textContent = explain(error)
     problem.scrollIntoView({ block: 'nearest' })
-  } finally {
     form.ariaBusy = null
   }
 }
@@ -107,6 +106,10 @@ document.addEventListener('submit', (event) => {
   } else if (form.dataset.confirm && !confirm(form.dataset.confirm)) {
     event.preventDefault()
   }
+})
+// A form stays busy while the browser leaves its page, which the browser may show again later.
+window.addEventListener('pageshow', ({ persisted }) => {
+  if (persisted) for (const form of document.forms) form.ariaBusy = null
 })
 window.addEventListener('hashchange', readInvitation)
 readInvitation()
