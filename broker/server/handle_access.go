@@ -266,6 +266,9 @@ func handleBlockAdd(r *request, m *wire.BlockAdd) (wire.Message, error) {
 		command.BeforeMillis = r.server.blockCutoffMillis(m.Subject)
 	}
 	return r.proposeControl(">", command.Append, nil, func(*machine.Outcome) (wire.Message, error) {
+		if m.Subject == r.issuance.issuer { // The connection is about to be closed.
+			return &wire.BlockAddReply{BeforeMillis: command.BeforeMillis}, nil
+		}
 		late, known := propagationFor(r).wait(removeWait, true)
 		if !known {
 			return nil, errNotPropagated

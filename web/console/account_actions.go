@@ -88,13 +88,14 @@ func planRemoveAccount(v *visit) (*plan, error) {
 		return nil, err
 	}
 	who := a.Name
+	result := "Removed the account of " + who + "."
 	p := &plan{Verb: "Remove", Object: "the account of " + who, Destroy: true, Args: []string{"account", "rm", who},
 		Effects: []string{"The person is signed out everywhere. Their events stay in the audit log."},
 		run: func(ctx context.Context) (*notice, error) {
-			return done("Removed the account of "+who+".", v.access().RemoveAccount(ctx, who))
+			return done(result, v.access().RemoveAccount(ctx, who))
 		}}
 	if v.Name == fail.PersonPrefix+who {
-		p.Danger, p.endsSession = "This is your own account, so you are locked out. "+v.describeWayBack(), true
+		p.Danger, p.farewell = "This is your own account, so you are locked out. "+v.describeWayBack(), result
 	}
 	return p, nil
 }

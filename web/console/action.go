@@ -9,8 +9,10 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/web/page"
+	"github.com/sealmq/sealmq/wire"
 )
 
 // An action changes the cluster. GET /do/NAME shows what it would do, and POST /do/NAME does it.
@@ -35,8 +37,8 @@ type plan struct {
 	Recent  bool   // it needs a recent sign-in
 	Type    string // if it is set, it must be typed to confirm
 
-	Danger      string // a warning that it takes the person's own access away
-	endsSession bool   // no later page may be shown to this session
+	Danger   string // a warning that it takes the person's own access away
+	farewell string // the text of the result, if the action ends this session
 
 	// run returns what has happened.
 	run func(context.Context) (*notice, error)
@@ -137,7 +139,7 @@ func (a action) do(v *visit) error {
 		return a.finish(v, n, err)
 	}
 	n.Command = v.Command(p.Args...)
-	if p.endsSession {
+	if p.farewell != "" {
 		n.Warnings = append(v.warnings, p.Danger)
 		v.Frame.Nav, v.Frame.User = nil, ""
 		return v.showOutcome(n, nil)
@@ -159,10 +161,20 @@ func (p *plan) carryOut(v *visit) (*notice, error) {
 	n, err := p.run(ctx)
 	cancel()
 	watching.Wait()
-	if err != nil && lost {
+	switch {
+	case p.farewell != "" && wasCutOff(err):
+		return &notice{Text: p.farewell}, nil
+	case err != nil && lost:
 		return n, errQuorumLost
 	}
 	return n, err
+}
+
+// wasCutOff reports whether the answer to a request was lost, and the nodes have refused the client ever since.
+func wasCutOff(err error) bool {
+	e, ok := errors.AsType[*client.Error](err)
+	return ok && e.Outcome == wire.Unknown &&
+		(e.Code == client.CodeUnauthenticated || e.Code == client.CodePermissionDenied)
 }
 
 // finish returns to the page on which the action began, with a notice. If there is an error, n is nil or says what was

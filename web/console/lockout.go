@@ -21,7 +21,7 @@ func (v *visit) dependsOn(principal string) bool {
 func (v *visit) warnOfOwnBlock(p *plan, who string) error {
 	switch {
 	case v.dependsOn(who):
-		p.endsSession = true
+		p.farewell = "Blocked " + who + "."
 		p.Danger = "Everybody who has signed in through " + who + " is locked out, and nobody can sign in there. " +
 			"That includes you. To undo it with an operator's certificate, run: sealmq unblock " + who
 	case who != v.Name:

@@ -442,8 +442,8 @@ test('sealmq login gives her terminal her access, and overwrites no context', as
   }
 
   assert.match(await logIn([url], own, true), /^signed in as person\/fay \(operator\) until \S+\n$/)
-  const granted = await run('grant', 'add', 'shop', 'send', 'billing')
-  assert.equal(granted[0], 0)
+  const granted = await run('grant', 'add', 'depot', 'send', 'billing')
+  assert.equal(granted[0], 0, granted[1])
   assert.doesNotMatch(granted[1], /renew/)
   assert.match((await run('audit', 'ls', '--by', 'person/fay'))[1], /grant_add/)
   assert.match(await logIn([], own), /^signed in as person\/fay/)
@@ -504,7 +504,7 @@ test('an action that locks her out warns first, and is reported as done', async 
     assert.match(await page.locator('#danger').innerText(), /locked out/)
     await screenshot(page, `lock-out-${verb}`)
     await press(page, verb)
-    assert.ok((await page.locator('#result').innerText()).startsWith(result))
+    assert.equal(await page.locator('#result b').first().innerText(), result)
     await check(page, `locked-out-${verb}`)
   }
 })
