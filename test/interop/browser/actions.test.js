@@ -98,6 +98,7 @@ test('a click hits the row that the pointer has rested on', async () => {
   await sealmq('dead', 'discard', 'billing.jobs', '1', '--yes')
   await page.clock.fastForward(60_000)
   await refreshUntil(page, async () => /Dead\s+8/.test(await page.locator('#counts').innerText()))
+  assert.deepEqual(await page.locator('.held').evaluateAll((all) => all.map((region) => region.id)), ['dead'])
   await Promise.all([page.waitForEvent('load'), page.mouse.down().then(() => page.mouse.up())])
   await reports(page, 'good', /Requeued message 2\./)
 })
