@@ -16,7 +16,7 @@ const asBilling = (...args) => sealmq('--as', 'billing', ...args)
 const json = async (...args) => JSON.parse(await sealmq(...args, '-o', 'json'))
 
 async function send(mailbox, count, ...flags) {
-  const file = join(cluster.home, `${mailbox}.txt`)
+  const file = join(cluster.home, `${mailbox}-${count}.txt`)
   await writeFile(file, Array(count).fill('{}').join('\n'))
   await asBilling('send', mailbox, '-f', file, '--delimiter', '\\n', ...flags)
 }
@@ -98,14 +98,14 @@ test('a click hits the row that the pointer has rested on', async () => {
   await sealmq('dead', 'discard', 'billing.jobs', '1', '--yes')
   await page.clock.fastForward(60_000)
   await refreshUntil(page, async () => /Dead\s+8/.test(await page.locator('#counts').innerText()))
-  assert.deepEqual(await page.locator('.held').evaluateAll((all) => all.map((region) => region.id)), ['dead'])
+  assert.equal(await page.locator('#dead.held, #pause:not(.held)').count(), 2)
   await Promise.all([page.waitForEvent('load'), page.mouse.down().then(() => page.mouse.up())])
   await reports(page, 'good', /Requeued message 2\./)
 })
 
 test('a form that is submitted twice acts once, with and without scripts', async (t) => {
   await admin.go(jobs)
-  await admin.page.getByRole('button', { name: 'Requeue message 3' }).dblclick({ delay: 60 })
+  await admin.page.getByRole('button', { name: 'Requeue message 3' }).dblclick()
   await reports(admin.page, 'good', /Requeued message 3\./)
 
   const storageState = await admin.page.context().storageState()

@@ -129,7 +129,8 @@ async function fetchAndUpdate() {
   if (!response.ok) return sayFailure(fresh.querySelector('h1')?.textContent ?? response.statusText)
   localizeTimes(fresh)
   for (const region of /** @type {NodeListOf<HTMLElement>} */ (document.querySelectorAll('[data-live]'))) {
-    const replacement = fresh.getElementById(region.id)
+    // A form's property id can be its field of that name.
+    const replacement = fresh.getElementById(region.getAttribute('id') ?? '')
     const isCurrent = replacement !== null && update(region, replacement)
     region.classList.toggle('held', !isCurrent)
   }
