@@ -232,7 +232,8 @@ func planAddAddresses(v *visit) (*plan, error) {
 			return done(who+" can connect only from "+ingress.Ranges(all).String()+".", err)
 		}}
 	if before == nil && v.dependsOn(who) {
-		p.Danger = "You have signed in through " + who + ". Unless its host is in these ranges, nobody can sign in there."
+		p.Danger = "You have signed in through " + who + ". Unless its host is in these ranges, " +
+			"nobody can sign in there."
 	}
 	return p, nil
 }

@@ -165,8 +165,9 @@ func parseChanges(box client.Mailbox, changes []string) (all []client.Setting, _
 			return nil, blame(field, err)
 		}
 		declared, _ := schema.ByName(field)
-		if least, most := declared.Bounds(); parsed[0].Value != 0 && (parsed[0].Value < least || parsed[0].Value > most) {
-			return nil, mistake(field, "The value must be from %s to %s.", declared.Format(least), declared.Format(most))
+		least, most := declared.Bounds()
+		if value := parsed[0].Value; value != 0 && (value < least || value > most) {
+			return nil, mistake(field, "It must be from %s to %s.", declared.Format(least), declared.Format(most))
 		}
 		all = append(all, parsed...)
 		if id := parsed[0].Setting; id == wire.SettingBackOff || id == wire.SettingBackOffMost {

@@ -138,7 +138,9 @@ func (p *Pages) Part() page.Part {
 	for i, route := range routes {
 		routes[i].Handle = func(r *page.Request) error { return p.explain(r, route.Handle(r)) }
 		if route.Correct != nil {
-			routes[i].Correct = func(r *page.Request, m *page.Mistake) error { return p.explain(r, route.Correct(r, m)) }
+			routes[i].Correct = func(r *page.Request, m *page.Mistake) error {
+				return p.explain(r, route.Correct(r, m))
+			}
 		}
 	}
 	return page.Part{Routes: routes, Files: files, Funcs: map[string]any{
