@@ -173,7 +173,7 @@ export async function retryNow(box: Mailbox, seqs: readonly Seq[], options: Call
 /** Ends the delays of all messages that wait for a retry. */
 export async function retryAllNow(box: Mailbox, options: CallOptions): Promise<number> {
   const mailbox = await call(box, options, 'asks', 'manage', () => locate(box))
-  for (let from = 0n, retried = 0; ; ) {
+  for (let from = 0n, retried = 0; ;) {
     const ask = () => box.core.routes.ask(box, 'mailbox_retry', { mailbox, seqs: [], from })
     const reply = await call(box, options, 'changes', 'manage', ask).catch((e) => {
       throw retried ? withOutcome(asError(e), true) : e

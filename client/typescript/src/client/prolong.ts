@@ -24,7 +24,7 @@ export async function prolong(box: Mailbox, o: ProlongOptions): Promise<ProlongR
   if (typeof countOnly !== 'boolean') throw new SealMQError('bad_request', 'countOnly must be true or false')
   const mailbox = await call(box, options, 'asks', 'manage', () => locate(box))
   const result = { prolonged: 0n, expireEarlier: 0n }
-  for (let from = 0n; ; ) {
+  for (let from = 0n; ;) {
     const ask = () => box.core.routes.ask(box, 'mailbox_prolong', { mailbox, count_only: countOnly, from })
     const reply = await call(box, options, countOnly ? 'asks' : 'changes', 'manage', ask).catch((e) => {
       throw result.prolonged ? withOutcome(asError(e), true) : e

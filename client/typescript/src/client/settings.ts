@@ -72,7 +72,7 @@ export function encodeSettings(settings: MailboxSettings): Setting[] {
 /** Reads the settings that a node reports, by number. */
 export function readSettings(bytes: Buffer = Buffer.of()): Map<number, bigint> {
   const values = new Map<number, bigint>()
-  for (const r = new Reader(bytes); r.left; ) values.set(r.u8(), r.varint())
+  for (const r = new Reader(bytes); r.left;) values.set(r.u8(), r.varint())
   return values
 }
 

@@ -28,7 +28,7 @@ function textOf(file: string | Uint8Array): string {
 
 export function parseBlocks(file: string | Uint8Array): Blocks {
   const blocks: Partial<Blocks> = {}
-  for (let text = textOf(file).replace(/\s/g, ''); text; ) {
+  for (let text = textOf(file).replace(/\s/g, ''); text;) {
     const [block, title, encoded] =
       /^-----BEGIN([A-Z]+)-----([^-]*)-----END\1-----/.exec(text) ??
       fail('malformed', 'the file is truncated, or has other text outside the BEGIN and END lines')

@@ -290,7 +290,7 @@ export class Nodes {
   renew(): Promise<void> {
     return this.#renewing.run(async () => {
       this.#lookedForRenewal = Date.now()
-      for (const names = this.names; names.length; ) {
+      for (const names = this.names; names.length;) {
         const answered = await Promise.all(names.splice(0, ENOUGH_ANSWERS).map((name) => this.#renewFrom(name)))
         if (answered.includes(true)) break
       }

@@ -43,7 +43,7 @@ export function parseCredentials(label: string, text: string): Parts {
   const version = r.u8()
   if (version !== VERSION) throw refusal(`the credentials have format version ${version}, which needs a newer client`)
   const parts = new Map<string, Buffer>()
-  for (let last = ''; r.left; ) {
+  for (let last = ''; r.left;) {
     const name = r.bytes8().toString('latin1')
     if (name <= last) throw refusal(damaged)
     parts.set(name, r.take(r.count(MAX_BYTES)))

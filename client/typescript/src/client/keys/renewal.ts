@@ -39,7 +39,7 @@ export function listRecords({ nodes, routes }: Core, after: string): Promise<Fie
 
 async function* ownMailboxes(core: Core, pattern: string, stop: AbortSignal, call: CallOptions): AsyncGenerator<Item> {
   const prefix = pattern.split(/[*>]/)[0]
-  for (let after = isName(prefix) ? prefix.slice(0, -1) : prefix; ; ) {
+  for (let after = isName(prefix) ? prefix.slice(0, -1) : prefix; ;) {
     const { items, next } = await retry(stop, call, 'asks', () => listRecords(core, after))
     yield* items.filter((item) => matches(pattern, item.name))
     if (next <= after || (next > prefix && !next.startsWith(prefix))) return

@@ -26,7 +26,7 @@ const AT_ONCE = 16
 export async function finishSwitch(core: Core, former: Buffer): Promise<void> {
   const { self, life } = core
   let before: string | undefined
-  for (let wait = STALLED_AFTER; ; ) {
+  for (let wait = STALLED_AFTER; ;) {
     await pause(wait, undefined, { ref: false, signal: life }).catch(ignore)
     if (life.aborted || core.self !== self) return
     const first = (await listMailboxes(core, former, '', WATCHED).catch(() => undefined))?.names.join()
@@ -52,7 +52,7 @@ async function listMailboxes({ life, routes }: Core, key: Buffer, after: string,
 /** Takes over the mailboxes that have a key, and returns the first failure. */
 async function transferMailboxes(core: Core, former: Buffer): Promise<SealMQError | undefined> {
   let failure: SealMQError | undefined
-  for (let after = ''; ; ) {
+  for (let after = ''; ;) {
     const { names, next } = await listMailboxes(core, former, after, PAGE)
     const work = async () => {
       while (names.length && !core.life.aborted) {

@@ -57,7 +57,7 @@ export async function stay(
   attempt: () => Promise<boolean>,
   explain: (thrown: unknown) => SealMQError,
 ): Promise<void> {
-  for (let failures = 0; !sink.stopping.aborted; ) {
+  for (let failures = 0; !sink.stopping.aborted;) {
     const began = performance.now()
     try {
       if (!(await attempt())) return
