@@ -53,7 +53,6 @@ func isolate(dir string) (*trap, error) {
 		"AWS_EC2_METADATA_DISABLED":   "true",
 		"AWS_CSM_ENABLED":             "false",
 		"AWS_DEFAULTS_MODE":           "standard", // The mode "auto" asks for instance metadata.
-		"NODE_NO_WARNINGS":            "1",        // The SDK warns that it will stop supporting Node.js 20.
 		"PYTHONUNBUFFERED":            "1",
 		"PYTHONPYCACHEPREFIX":         filepath.Join(*pythonDir, "pycache"),
 	}

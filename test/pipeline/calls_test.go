@@ -39,7 +39,7 @@ func runCallTests(t *testing.T, commandLine ...string) {
 
 func TestCallsInNodeJS(t *testing.T) {
 	t.Parallel()
-	runCallTests(t, findTool("node"), "--test", "--test-timeout=300000", "--test-reporter=spec", "node/calls.test.js")
+	runCallTests(t, "node", "--test", "--test-timeout=300000", "--test-reporter=spec", "node/calls.test.js")
 }
 
 // The older packages have asyncpg, and also run the blocking calls through PgBouncer.

@@ -136,7 +136,7 @@ func (p *pipeline) createWorkers() {
 func (p *pipeline) addWorker(service, mailbox, language string, environment ...string) *worker {
 	programs := map[string][]string{
 		"Go":      {*goServiceFlag},
-		"Node.js": {findTool("node"), findSource(p.t, "node/main.ts")},
+		"Node.js": {"node", findSource(p.t, "node/main.ts")},
 		"Python":  {findTool("python"), "-B", findSource(p.t, "python/main.py")},
 	}
 	defaults := []string{

@@ -15,7 +15,7 @@ const [seconds = 3, rounds = 5] = process.argv.slice(2).map(Number)
 const body = randomBytes(1024)
 
 const cluster = new Cluster()
-await cluster.go('init --out c --port 0 --classical-clients')
+await cluster.go('init --out c --port 0')
 await cluster.startNodes()
 await until(() => cluster.go('status').catch(() => false))
 await cluster.go('service add publisher --sends events.> --out publisher')

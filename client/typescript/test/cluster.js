@@ -9,7 +9,7 @@ import { join } from 'node:path'
 import { setTimeout } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
-import { connect, postQuantumTLS } from 'sealmq'
+import { connect } from 'sealmq'
 
 export const source = (path) => fileURLToPath(new URL(`../../../${path}`, import.meta.url))
 export const run = promisify(execFile)
@@ -56,11 +56,10 @@ export class Cluster {
   #clients = []
 
   /** Every service may manage and send to every mailbox. */
-  static async start(nodes = 1, postQuantum = postQuantumTLS, groups = 1) {
+  static async start(nodes = 1, groups = 1) {
     const cluster = new Cluster()
-    const flag = postQuantum ? '' : ' --classical-clients'
-    await cluster.go(`init --out c --nodes ${nodes} --groups ${groups} --port 0${flag}`)
-    await cluster.startNodes('c', true) // as init has configured them
+    await cluster.go(`init --out c --nodes ${nodes} --groups ${groups} --port 0`)
+    await cluster.startNodes()
     await cluster.go('grant add * manage,send >')
     return cluster
   }
@@ -82,13 +81,12 @@ export class Cluster {
       .map((line) => JSON.parse(line))
   }
 
-  startNodes(dir = 'c', postQuantum = postQuantumTLS) {
-    return Promise.all(readdirSync(this.path(`${dir}/nodes`)).map((node) => this.startNode(node, dir, postQuantum)))
+  startNodes(dir = 'c') {
+    return Promise.all(readdirSync(this.path(`${dir}/nodes`)).map((node) => this.startNode(node, dir)))
   }
 
-  async startNode(node, dir = 'c', postQuantum = postQuantumTLS) {
+  async startNode(node, dir = 'c') {
     const config = this.path(`${dir}/nodes/${node}/config.toml`)
-    if (!postQuantum) edit(config, (text) => text.replace('post_quantum = true', 'post_quantum = false'))
     const child = spawn(program, ['server', '--config', config], { env: {} })
     let log = ''
     child.stderr.on('data', (text) => (log += text))

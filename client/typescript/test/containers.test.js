@@ -262,7 +262,7 @@ test('without flock, processes still exclude each other', { skip: process.platfo
 })
 
 test('a lazy client starts without a cluster, and its health follows an outage', async (t) => {
-  const own = await Cluster.start(1, undefined, 2)
+  const own = await Cluster.start(1, 2)
   t.after(() => own.end())
   const owner = await own.client('owner')
   await owner.ensureMailbox('jobs.a')

@@ -3,6 +3,8 @@ import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { test } from 'node:test'
 import { inspect } from 'node:util'
+import { constants, zstdCompressSync } from 'node:zlib'
+import { Zstd } from '@hpcc-js/wasm-zstd'
 import * as envelope from 'sealmq/envelope'
 import { FORMER_FOR, signedTtl } from '../dist/client/mailbox.js'
 import { admits, newestOf } from '../dist/client/pins/newest.js'
@@ -10,7 +12,7 @@ import { compress, decompress } from '../dist/envelope/compress.js'
 import { formatHeaders, parseHeaders, readContent } from '../dist/envelope/content.js'
 import { parseInside } from '../dist/envelope/parse.js'
 import { signLife } from '../dist/envelope/record.js'
-import { decapsulate, publicKeyOf } from '../dist/envelope/suite.js'
+import { decapsulate, encapsulate, publicKeyOf } from '../dist/envelope/suite.js'
 import { hex, unhex } from '../dist/internal/bytes.js'
 import { range, source } from './cluster.js'
 
@@ -30,6 +32,17 @@ test('X-Wing and HPKE', () => {
     const derive = decapsulate(unhex(x.skRm), unhex(x.enc), unhex(x.info), x.aead_id)
     for (const e of x.exports) assert.equal(hex(derive(unhex(e.exporter_context)).export()), e.exported_value)
   }
+})
+
+test('X-Wing agrees on a secret, and refuses invalid keys and ciphertexts', () => {
+  const [seed, info] = [Buffer.alloc(32, 7), Buffer.from('info')]
+  const key = publicKeyOf(seed)
+  const [enc, derive] = encapsulate(key, info)
+  assert.ok(decapsulate(seed, enc, info)(info).equals(derive(info)))
+  const damage = (b) => [Buffer.from(b).fill(0, b.length - 32), b.subarray(1), Buffer.concat([b, b.subarray(-32)])]
+  for (const bad of [...damage(key), Buffer.from(key).fill(0xff, 0, 2)])
+    assert.throws(() => encapsulate(bad, info), { reason: 'malformed' })
+  for (const bad of damage(enc)) assert.throws(() => decapsulate(seed, bad, info), { reason: 'bad_seal' })
 })
 
 test('identities and keyed ids', () => {
@@ -118,6 +131,27 @@ test('compressed and large bodies', async () => {
   const zeros = Buffer.alloc(1 << 20)
   assert.deepEqual(decompress(compress(zeros), zeros.length), zeros)
   for (const body of ['', 'short', unhex(v.session.init)]) assert.equal(compress(Buffer.from(body)), undefined)
+})
+
+test('decompression stops soon after the declared size', async (t) => {
+  await envelope.loadCompression()
+  const { mock } = t.mock.method(Zstd.prototype, 'decompressChunk')
+  for (const declares of [0, 1]) {
+    const params = { [constants.ZSTD_c_contentSizeFlag]: declares }
+    const packed = zstdCompressSync(Buffer.alloc(32 << 20), { params })
+    mock.resetCalls()
+    assert.throws(() => decompress(packed, 1000), { reason: 'bad_seal' })
+    const produced = mock.calls.reduce((sum, call) => sum + call.result.length, 0)
+    assert.ok(produced > 1000 && produced <= 1 << 20, `${produced} bytes were decompressed`)
+  }
+})
+
+test('a compressed body consists of whole frames', async () => {
+  await envelope.loadCompression()
+  const frame = zstdCompressSync('abc')
+  for (const rest of [frame.subarray(0, 5), Buffer.from('no frame')])
+    assert.throws(() => decompress(Buffer.concat([frame, rest]), 3), { reason: 'bad_seal' })
+  assert.equal(`${decompress(Buffer.concat([frame, frame]), 6)}`, 'abcabc')
 })
 
 test('the text of an error', () => {

@@ -12,7 +12,7 @@ import { Connection } from '../dist/client/conn/connection.js'
 import { Routes } from '../dist/client/conn/routes.js'
 import { Cluster, counts, next, range, scratch, take, until } from './cluster.js'
 
-const cluster = await Cluster.start(1, undefined, 2)
+const cluster = await Cluster.start(1, 2)
 after(() => cluster.end())
 const [ann, bob] = [await cluster.client('ann'), await cluster.client('bob')]
 

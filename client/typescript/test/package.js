@@ -57,9 +57,8 @@ async function bundle(cwd) {
     const out = join(scratch(), name)
     const args = ['bundled.js', '--bundle', '--platform=node', `--format=${format}`, `--outfile=${out}`]
     await run(join(cwd, 'node_modules/.bin/esbuild'), args, { cwd, env })
-    const sealed = source('envelope/testdata/identity_sealed.hex')
-    const { stdout } = await run(process.execPath, [out, sealed], { env: { PATH: scratch(), SEALMQ_CONTEXT } })
-    assert.equal(stdout, 'passphrase\ncompressed 6000\n')
+    const { stdout } = await run(process.execPath, [out], { env: { PATH: scratch(), SEALMQ_CONTEXT } })
+    assert.equal(stdout, 'compressed 6000\n')
   }
 }
 

@@ -6,7 +6,7 @@ import { matches, slotOf } from 'sealmq/wire'
 import { Connection } from '../dist/client/conn/connection.js'
 import { Cluster, counts, next, range, run, source, until } from './cluster.js'
 
-const cluster = await Cluster.start(1, undefined, 4)
+const cluster = await Cluster.start(1, 4)
 after(() => cluster.end())
 const [ann, bob] = [await cluster.client('ann'), await cluster.client('bob')]
 

@@ -14,7 +14,7 @@ import { DAY } from '../dist/internal/time.js'
 import { clearHeader } from '../dist/wire/index.js'
 import { Cluster, counts, next, range, scratch, source, until } from './cluster.js'
 
-const cluster = await Cluster.start(1, undefined, 2)
+const cluster = await Cluster.start(1, 2)
 after(() => cluster.end())
 const [lab, clinic] = [await cluster.client('lab'), await cluster.client('clinic')]
 const fingerprintOf = async (name) => (await cluster.json(`--as ${name} id show`))[0].fingerprint

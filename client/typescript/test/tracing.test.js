@@ -5,19 +5,17 @@ import { readFileSync } from 'node:fs'
 import { Readable } from 'node:stream'
 import { after, beforeEach, test } from 'node:test'
 import { context, propagation, ROOT_CONTEXT, SpanKind, SpanStatusCode, trace } from '@opentelemetry/api'
-import { NodeTracerProvider } from '@opentelemetry/sdk-trace-node'
 import { openTelemetry } from 'sealmq/opentelemetry'
 import { propagate } from '../dist/client/send/propagation.js'
 import { Cluster, next, program, run, source } from './cluster.js'
+import { recordInto, registerProvider } from './telemetry.js'
 
 const TRACE = { traceparent: '00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01', tracestate: 'a=1' }
 const [, TRACE_ID, SPAN_ID] = TRACE.traceparent.split('-')
 const SECRET = 'hunter2'
 
 const ended = []
-const recordInto = (spans) =>
-  new NodeTracerProvider({ spanProcessors: [{ onStart() {}, onEnd: (s) => spans.push(s) }] })
-recordInto(ended).register()
+registerProvider(recordInto(ended))
 beforeEach(() => ended.splice(0))
 
 const cluster = await Cluster.start()

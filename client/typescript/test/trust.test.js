@@ -6,7 +6,7 @@ import { once } from 'node:events'
 import { chmodSync, cpSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { after, test } from 'node:test'
 import { setImmediate } from 'node:timers/promises'
-import { connect, postQuantumTLS } from 'sealmq'
+import { connect } from 'sealmq'
 import { tryLock } from '../dist/client/files/lock.js'
 import { Clocks } from '../dist/client/keys/clocks.js'
 import { parseKeyring } from '../dist/client/keys/keyring.js'
@@ -318,12 +318,4 @@ test('another node, cluster or authority is refused, and so is a blocked service
   }
   const ended = assert.rejects((await service('ned')).work('ned', assert.fail), { code: 'unauthenticated' })
   await Promise.all([cluster.go('block ned --yes'), ended])
-})
-
-test('nodes as sealmq init sets them up take ML-KEM, or the error says what to do', async (t) => {
-  const strict = await Cluster.start(1, true)
-  t.after(() => strict.end())
-  const hint = /Node.js 24.*post_quantum = false.*init --classical-clients/
-  if (postQuantumTLS) await strict.client('ann')
-  else await assert.rejects(strict.client('ann'), { code: 'unsupported', hint })
 })

@@ -4,7 +4,6 @@ import { once } from 'node:events'
 import { existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { test } from 'node:test'
-import { postQuantumTLS } from 'sealmq'
 import { Cluster, program, run, scratch, sealmq, source, until } from './cluster.js'
 
 const page = readFileSync(source('docs/start/nodejs.md'), 'utf8')
@@ -58,8 +57,7 @@ test('the tutorial runs on a development cluster', async (t) => {
 test('the tutorial runs with the services of the deployment guide', async (t) => {
   const cluster = new Cluster()
   t.after(() => cluster.end())
-  const flag = postQuantumTLS ? '' : ' --classical-clients'
-  await cluster.go(`init --out c --nodes 3 --groups 4 --port 0${flag}`)
+  await cluster.go('init --out c --nodes 3 --groups 4 --port 0')
   await cluster.startNodes()
   await followPage(t, cluster.context, block(deployment, 'service add'), 'SIGTERM')
 })

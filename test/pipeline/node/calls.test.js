@@ -1,7 +1,6 @@
 // The calls of sealmq/postgres with pg and Knex. calls_test.go sets up the database.
 import assert from 'node:assert/strict'
 import { randomUUID } from 'node:crypto'
-import { createRequire } from 'node:module'
 import { after, beforeEach, describe, test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import createKnex from 'knex'
@@ -231,10 +230,9 @@ test('a client outside a transaction sends nothing, even after one', async () =>
 })
 
 test('the active trace continues if the headers have room for it', async () => {
-  const require = createRequire(import.meta.resolve('sealmq'))
-  const { NodeTracerProvider } = require('@opentelemetry/sdk-trace-node')
-  const provider = new NodeTracerProvider()
-  provider.register()
+  const { recordInto, registerProvider } = await import('../../../client/typescript/test/telemetry.js')
+  const provider = recordInto([])
+  registerProvider(provider)
   const traceId = await provider.getTracer('test').startActiveSpan('request', async (span) => {
     await openPg(DATABASE_URL).transact(async (db) => {
       await send(db, 'a', '')

@@ -1,4 +1,4 @@
-// Compressed bodies. Node.js 20 has no zstd, so this uses the reference library, compiled to WebAssembly.
+// Compressed bodies. The zstd of Node.js is experimental, so this uses the reference library, compiled to WebAssembly.
 import { COMPRESSION_MAX } from '../internal/limits.js'
 import { EnvelopeError, fail } from './parse.js'
 
@@ -7,10 +7,14 @@ export { COMPRESSION_MAX }
 /** What the option that announces compression adds to a message. */
 const OPTION_BYTES = 5
 const SKIPPABLE_MAGIC = 0x184d2a50
+/** The library has no limit on its output. Four bytes can hold a block of 128 KiB, so a slice yields at most 1 MiB. */
+const SLICE_BYTES = 32
 
 interface Library {
   compress(body: Uint8Array): Uint8Array
-  decompress(frames: Uint8Array): Uint8Array
+  resetDecompression(): void
+  decompressChunk(slice: Uint8Array): Uint8Array
+  decompressEnd(): void
 }
 let library: Library | undefined
 
@@ -53,11 +57,17 @@ export function compress(body: Buffer): Buffer | undefined {
 export function decompress(packed: Buffer, size: number): Buffer {
   if (size > COMPRESSION_MAX * packed.length) fail('bad_seal', 'the decompressed body would exceed the size limit')
   const zstd = loaded()
+  const body = Buffer.alloc(size)
   try {
-    // The library allocates as much as the first frame claims to contain, which the sender chooses. After an empty
-    // frame, it stops at 1 MiB or at 20 times the input, whichever is more.
-    const body = zstd.decompress(Buffer.concat([skippableFrame(0), packed]))
-    if (body.length === size) return Buffer.from(body.buffer, body.byteOffset, size)
+    zstd.resetDecompression()
+    let filled = 0
+    for (let at = 0; at < packed.length; at += SLICE_BYTES) {
+      const part = zstd.decompressChunk(packed.subarray(at, at + SLICE_BYTES))
+      body.set(part, filled) // This throws if the frames contain more than the sender has declared.
+      filled += part.length
+    }
+    zstd.decompressEnd()
+    if (filled === size) return body
   } catch {
     // Every kind of damage gets the same error.
   }

@@ -1,4 +1,14 @@
-import { createHmac, createPublicKey, createSecretKey, hkdfSync, type KeyObject, randomBytes, sign } from 'node:crypto'
+import {
+  argon2,
+  createHmac,
+  createPublicKey,
+  createSecretKey,
+  hkdfSync,
+  type KeyObject,
+  randomBytes,
+  sign,
+} from 'node:crypto'
+import { promisify } from 'node:util'
 import { isZero, pae, Writer } from '../internal/bytes.js'
 import { decode, passphraseForms } from '../internal/text.js'
 import { DAY, MINUTE, minutes } from '../internal/time.js'
@@ -54,10 +64,10 @@ export class Identity {
       return { ...head, clear: r.before, sealed: r.take(60) }
     })
     if (p < 1 || p > 16 || t < 1 || t > 32 || m < 8 * p || m > 2 ** 20) fail('malformed', 'invalid Argon2 parameters')
-    const { argon2idAsync } = await import('@noble/hashes/argon2.js') // Node.js 20 has no Argon2
+    const parameters = { nonce: salt, memory: m, passes: t, parallelism: p, tagLength: 32 }
     const given = passphrase()
     for (const form of passphraseForms(given)) {
-      const stretched = await argon2idAsync(form, salt, { m, t, p, dkLen: 32 })
+      const stretched = await promisify(argon2)('argon2id', { message: form, ...parameters })
       let seed
       try {
         seed = unseal(createSecretKey(stretched), sealed, pae('sealmq/identity-file-sealed/v1', clear))

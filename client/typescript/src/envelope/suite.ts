@@ -10,13 +10,13 @@ import {
   randomBytes,
   verify,
 } from 'node:crypto'
-import { ml_kem768_x25519 as xwing } from '@noble/post-quantum/hybrid.js'
 import { EMPTY, hex, unhex, Writer } from '../internal/bytes.js'
 import { fail } from './parse.js'
+import { decapsulateSecret, encapsulateSecret } from './xwing.js'
+
+export { ENC_BYTES, PUBLIC_KEY_BYTES, publicKeyOf } from './xwing.js'
 
 export const SUITE = 1
-export const PUBLIC_KEY_BYTES = 1216
-export const ENC_BYTES = 1120
 
 // Drawing many nonces costs hardly more than drawing one. Each session has its own supply.
 export function* nonces(): Generator<Buffer, never> {
@@ -92,8 +92,8 @@ function exporter(shared: Uint8Array, info: Buffer, aead: number): Exporter {
 
 export function encapsulate(publicKey: Buffer, info: Buffer): [enc: Buffer, Exporter] {
   try {
-    const { cipherText, sharedSecret } = xwing.encapsulate(publicKey)
-    return [Buffer.from(cipherText), exporter(sharedSecret, info, EXPORT_ONLY)]
+    const { enc, secret } = encapsulateSecret(publicKey)
+    return [enc, exporter(secret, info, EXPORT_ONLY)]
   } catch {
     fail('malformed', 'invalid public key in an epoch')
   }
@@ -101,10 +101,8 @@ export function encapsulate(publicKey: Buffer, info: Buffer): [enc: Buffer, Expo
 
 export function decapsulate(seed: Buffer, enc: Buffer, info: Buffer, aead = EXPORT_ONLY): Exporter {
   try {
-    return exporter(xwing.decapsulate(enc, seed), info, aead)
+    return exporter(decapsulateSecret(seed, enc), info, aead)
   } catch {
     fail('bad_seal', 'key agreement failed')
   }
 }
-
-export const publicKeyOf = (seed: Buffer): Buffer => Buffer.from(xwing.keygen(seed).publicKey)

@@ -445,6 +445,6 @@ func NewInitCommand(a *cli.App) *cobra.Command {
 	hosts.Add(c)
 	cli.AddKeyFlags(c, &o.Keys)
 	c.Flags().BoolVar(&o.ClassicalClients, "classical-clients", false,
-		"admit clients without ML-KEM in TLS, such as Node.js 20; message bodies are still sealed with ML-KEM")
+		"admit clients without ML-KEM in TLS; message bodies are still sealed with ML-KEM")
 	return c
 }

@@ -146,7 +146,7 @@ export class Connection {
       if (!this.node)
         return this.end(new NotTheNode(meant, new Error('its certificate is not for a node of this cluster')))
       this.#beginStep('hello')
-      socket.on('data', (chunk) => this.#read(chunk))
+      socket.on('data', (chunk: Buffer) => this.#read(chunk))
       this.#changed.ring()
     })
   }

@@ -9,21 +9,10 @@ import { replace, stamp } from '../files/disk.js'
 import { type Membership, membershipOf, sameRules, whyNotRenewed } from '../org/membership.js'
 import { type Pem, pemFile } from './pem.js'
 
+/** The client accepts no key exchange without ML-KEM. */
 const HYBRID = 'X25519MLKEM768:SecP256r1MLKEM768'
 const CERTIFICATES = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g
 const CLIENT_AUTH = '1.3.6.1.5.5.7.3.2'
-
-/** Whether this Node.js supports ML-KEM in TLS. If it does, the client accepts no other key exchange. */
-export const postQuantumTLS: boolean = (() => {
-  // Trying it in Node 20 would leave an error in OpenSSL, which then fails somebody else's next call.
-  const [major, minor] = process.versions.openssl.split('.').map(Number)
-  if (major * 100 + minor < 305) return false
-  try {
-    return Boolean(createSecureContext({ ecdhCurve: HYBRID }))
-  } catch {
-    return false
-  }
-})()
 
 /** Reads its sources again whenever one has changed. If they are not valid then, the old ones stay in use. */
 export class Credentials {
@@ -78,7 +67,7 @@ export class Credentials {
         cert,
         key,
         minVersion: 'TLSv1.3',
-        ecdhCurve: postQuantumTLS ? HYBRID : 'auto',
+        ecdhCurve: HYBRID,
       }),
       leaf,
       authorities: ca.map((pem) => new X509Certificate(pem)),

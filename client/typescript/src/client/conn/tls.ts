@@ -4,7 +4,7 @@ import { connect, type TLSSocket } from 'node:tls'
 import { HINTS, SealMQError, unreachable } from '../error.js'
 import { ADDRESS } from '../files/context.js'
 import { errno } from '../files/disk.js'
-import { type Credentials, postQuantumTLS } from './credentials.js'
+import type { Credentials } from './credentials.js'
 import type { Attempt } from './steps.js'
 
 export type Protocol = 'sealmq/1' | 'sealmq-renewal/1'
@@ -46,14 +46,6 @@ export class NotTheNode extends SealMQError {
 /** Explains a socket's error if one side has refused the other. */
 export function refusalIn(e: Error, socket: TLSSocket, node: string, credentials: Credentials) {
   if (socket.authorizationError) return new NotTheNode(node, e)
-  if (/ALERT_HANDSHAKE_FAILURE/.test(errno(e)) && !postQuantumTLS) {
-    const detail = `node ${node} requires ML-KEM in TLS, which Node.js ${process.version} does not support`
-    const hint =
-      'Use a Node.js with OpenSSL 3.5 or later, such as Node.js 24.5. Or set client.post_quantum = false ' +
-      'on all nodes and restart them, or create the cluster with sealmq init --classical-clients. ' +
-      'Message bodies are still sealed with ML-KEM'
-    return new SealMQError('unsupported', detail, { hint })
-  }
   if (!/ALERT_.*(CERTIFICATE|UNKNOWN_CA)/.test(errno(e))) return undefined
   if (credentials.ends > Date.now()) {
     return new SealMQError('unauthenticated', `node ${node} rejected the client's certificate`, {
