@@ -5,9 +5,9 @@ export CGO_ENABLED = 0
 export GOFLAGS += -trimpath
 # The modules that import SealMQ are built in a workspace, in which they share its packages too.
 WORKSPACE = GOWORK='$(CURDIR)/tools/modules.work'
-# The compiler of make packages, vulns and fuzz. It is newer than the toolchain of go.mod, which exact replay needs.
-RELEASE_GO = GOTOOLCHAIN=go1.27.3 $(GO)
-GOVULNCHECK = golang.org/x/vuln/cmd/govulncheck@v1.10.0
+# The compiler of make packages and make vulns is exactly the toolchain of go.mod, so that a build can be reproduced.
+RELEASE_GO = GOTOOLCHAIN=$(shell awk '$$1 == "toolchain" { print $$2 }' '$(CURDIR)/go.mod') $(GO)
+GOVULNCHECK = golang.org/x/vuln/cmd/govulncheck@v1.11.0
 SYSTEMS = linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64
 # What make prove does with whole clusters, and may not leave out.
 PROOF = -clones 2000 -cuts 100 -faults 40 -partitions 32 -cells 108 -seeds 12 -backlog 1000000 -operations 1000000 -schedules 10 -waiting 2000 -relocating 30 -restores 6 -reshaping 3 -ended 10000000 -skips 0
@@ -132,7 +132,7 @@ packages: python-tools $(if $(NPM),docs) ## deb, rpm, archives, wheels, the npm 
 	cd tools/release && $(RELEASE_GO) run . -python '$(PACKAGE_ENV)/bin/python' -npm '$(NPM)' \
 	  -site '$(if $(NPM),$(CURDIR)/bin/site)' -key '$(abspath $(or $(wildcard $(KEY)),$(KEY)))' $(SYSTEMS)
 
-test-packages: python-tools ## install what make packages has built, and pass messages with it; needs root, dpkg, rpm, systemd and Node.js 24
+test-packages: python-tools ## install what make packages has built, and pass messages with it; needs root, dpkg, rpm, systemd and Node.js
 	cd tools/release && PATH='$(PACKAGE_ENV)/bin':"$$PATH" $(GOTEST) -count=1 -vet=off -timeout $(TIMEOUT_MINUTES)m -run '^TestDist' -dist
 
 release-check: ## all that a release must pass beyond CI, for hours; needs root on Debian; PARTS= for some
@@ -208,7 +208,7 @@ pipeline-tools:
 $(JS_CLIENT): client/typescript/node_modules/.package-lock.json client/typescript/tsconfig.json $(shell find client/typescript/src)
 	cd client/typescript && npx tsc
 
-test-js: client/typescript/node_modules/.package-lock.json ## the Node.js client and its package; needs Node.js 20.19 or later
+test-js: client/typescript/node_modules/.package-lock.json ## the Node.js client and its package; needs Node.js 26
 	cd client/typescript && npm test && npm run test:package
 
 python-tools:
@@ -286,7 +286,7 @@ test-celery: build interop-python $(INTEROP)/node/node_modules/.package-lock.jso
 	cd $(INTEROP) && $(WORKSPACE) $(GO) test -count=1 -vet=off -parallel 10 -timeout $(TIMEOUT_MINUTES)m -v -run '^TestCeleryPage$(RUN)' \
 	  -sealmq '$(CURDIR)/bin/sealmq' -python '$(PYTHON_ENV)' -celery '$(CURDIR)/bin/celery-oldest,$(CURDIR)/bin/celery-newest'
 
-test-java: build ## the Java tutorial, and the sidecar with Spring, the SDK for Java and JMS; needs JDK 17, Maven and PostgreSQL; RUN= for some
+test-java: build ## the Java tutorial, and the sidecar with Spring, the SDK for Java and JMS; needs JDK 25, Maven and PostgreSQL; RUN= for some
 	cd $(INTEROP)/java && mvn --batch-mode --quiet clean checkstyle:check compile dependency:build-classpath
 	cd $(INTEROP) && $(WORKSPACE) $(GO) test -count=1 -vet=off -parallel 4 -timeout $(TIMEOUT_MINUTES)m -v -run '^TestJVM.*$(RUN)' \
 	  -sealmq '$(CURDIR)/bin/sealmq' -java '$(CURDIR)/bin/java'
@@ -500,12 +500,11 @@ soak: ## the tests that take minutes or hours, at their full size
 	$(GO) test -timeout 0 $(SOAK) -long
 
 # Most targets are tiny, so each gets one CPU, and several run at a time. A failure does not stop the others.
-# The fuzzer of Go 1.26 can report the end of its time as a failure (golang/go#75804).
 FUZZTIME ?= 10s
 fuzz: ## every fuzz target for ten seconds on one CPU; FUZZTIME= for another time
 	@grep -ro --include='*_test.go' '^func Fuzz[A-Za-z0-9_]*' . | sed 's|/[^/]*:func | |' | \
 	  xargs -n 2 -P "$$(getconf _NPROCESSORS_ONLN)" sh -c \
-	  '$(RELEASE_GO) test -vet=off -run "^$$" -fuzz "^$$1$$" -fuzztime $(FUZZTIME) -parallel 1 "$$0" || { echo "$$1 has failed" >&2; exit 1; }'
+	  '$(GO) test -vet=off -run "^$$" -fuzz "^$$1$$" -fuzztime $(FUZZTIME) -parallel 1 "$$0" || { echo "$$1 has failed" >&2; exit 1; }'
 
 .PHONY: help ci release-check lint lint-tools lint-js-tools lint-shell lint-python lint-js lint-go rekeys test-repo build packages test-packages vulns demo test test-race test-full test-tools test-outbox test-postgres test-pipeline pipeline-tools test-js python-tools python-package test-python test-guides test-pip test-frameworks test-django test-django-versions bench-python conformance lies lies-planted interop interop-python test-celery test-java docs chart test-deploy browser check promises claims bench bench-peers bench-topics bench-readme $(PUBLISHED) bench-figures generate prove prove-sample sim sim-years sim-exact sim-planted stores vault soak fuzz
 .DEFAULT_GOAL := help

@@ -52,7 +52,7 @@ jobs:
     container:
       # .ci/install needs Debian's packages. The tests create network namespaces and loop devices, leave orphans to be
       # reaped, and need a real file system for their temporary files.
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       options: --privileged --init
       volumes:
         - /dev:/dev

@@ -1,9 +1,9 @@
 // This module pins the NATS server. It is apart so that its libraries do not replace those that SealMQ is measured with.
 module github.com/sealmq/sealmq/bench/peers/natsserver
 
-go 1.26.0
+go 1.27.0
 
-toolchain go1.26.8
+toolchain go1.27.5
 
 tool github.com/nats-io/nats-server/v2
 
