@@ -201,6 +201,18 @@ func TestActionWithoutEffectIsAWarning(t *testing.T) {
 	}
 }
 
+func TestFailedPurgeClaimsNoCount(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, local.Options{Nodes: 1}, "")
+	v := &visit{Request: &page.Request{}, Session: sessionOf(c.admin, Operator), ctx: t.Context()}
+	p, err := planPurge(v, client.Mailbox{Name: "shop"})
+	check(t, err)
+	check(t, c.shop.DeleteMailbox(t.Context(), "shop"))
+	if n, err := p.run(t.Context()); n != nil || err == nil {
+		t.Errorf("the purge reports %+v and %v", n, err)
+	}
+}
+
 func TestViewerSeesEverythingAndNoButtons(t *testing.T) {
 	t.Parallel()
 	c := startShop(t)

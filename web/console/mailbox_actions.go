@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"fmt"
@@ -133,8 +134,8 @@ func planPurge(v *visit, box client.Mailbox) (*plan, error) {
 	}
 	p.run = func(ctx context.Context) (*notice, error) {
 		purged, err := v.Client.PurgeMailbox(ctx, name, client.PurgeOptions{States: states})
-		if err == nil && purged.Removed == 0 {
-			return nil, unchanged("%s has no %s.", name, noun)
+		if purged.Removed == 0 { // After an error, the true number is not known.
+			return nil, cmp.Or(err, unchanged("%s has no %s.", name, noun))
 		}
 		return &notice{Text: "Deleted " + plural(purged.Removed, noun) + "."}, err
 	}
