@@ -29,8 +29,7 @@ type entry[T any] struct {
 func (m *Memory[T]) Put(owner, key string, value T, life time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	own := slices.DeleteFunc(slices.Clone(m.entries), func(e *entry[T]) bool { return e.owner != owner })
-	if len(own) >= mostPerOwner {
+	if own := m.listLocked(owner); len(own) >= mostPerOwner {
 		m.dropLocked(own[0])
 	} else if len(m.entries) >= mostRemembered {
 		m.dropLocked(m.entries[0])
@@ -54,6 +53,19 @@ func (m *Memory[T]) Get(owner, key string) (value T, found bool) {
 		}
 	}
 	return value, false
+}
+
+// Forget drops all values of an owner.
+func (m *Memory[T]) Forget(owner string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, e := range m.listLocked(owner) {
+		m.dropLocked(e)
+	}
+}
+
+func (m *Memory[T]) listLocked(owner string) []*entry[T] {
+	return slices.DeleteFunc(slices.Clone(m.entries), func(e *entry[T]) bool { return e.owner != owner })
 }
 
 func (m *Memory[T]) dropLocked(dropped *entry[T]) {

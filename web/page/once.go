@@ -11,7 +11,8 @@ import (
 	"time"
 )
 
-// RepeatWithin is how long a form that is submitted again gets its first answer.
+// RepeatWithin is how long a form that is submitted again gets its first answer, unless its session has changed
+// something else since.
 const RepeatWithin = time.Minute
 
 // onceField has a random value for each form that is shown. Every POST route accepts it, and no handler sees it.
@@ -104,6 +105,11 @@ func (s *Site) handleOnce(r *Request, id string, handle func(*Request) error) er
 		}
 	}
 	if r.remembers {
+		// This change may have undone an earlier one, whose form the back button can bring back. Visitors without a
+		// session keep their answers, because several people can share an address.
+		if _, err := r.Cookie(s.config.SessionCookie); err == nil {
+			s.submissions.answers.Forget(owner)
+		}
 		s.submissions.answers.Put(owner, form, a, RepeatWithin)
 		// If the answer begins a session, the browser may already have its cookie when it repeats the form.
 		cookies := append((&http.Response{Header: a.header}).Cookies(), r.Cookies()...)

@@ -37,12 +37,13 @@ func TestRepeatedFormActsOnce(t *testing.T) {
 			clicks.Go(func() { submit("A", "ann", "1", "/1") })
 		}
 		clicks.Wait()
-		submit("B", "ann", "1", "/2")
-		submit("A", "bob", "1", "/3")
+		submit("A", "bob", "1", "/2")
+		submit("B", "bob", "1", "/3")
 		submit("A", "ann", "2", "/4")
 		submit("A", "stranger", "1", "/5")
 		submit("A", "stranger", "1", "/6")
-		submit("A", "ann", "1", "/1")
+		submit("B", "bob", "1", "/3")
+		submit("A", "ann", "1", "/7") // After the back button: later forms may have undone the first one.
 		time.Sleep(RepeatWithin)
 		synctest.Wait()
 		if kept := len(s.submissions.answers.entries) + len(s.submissions.running); kept > 0 {

@@ -127,6 +127,25 @@ test('a form that is submitted twice acts once, with and without scripts', async
   await reports(page, 'good', /Removed the account of ben/)
 })
 
+test('a form acts again after the back button has restored its page', async (t) => {
+  const caching = await startBrowser([], { ignoreDefaultArgs: ['--disable-back-forward-cache'] })
+  t.after(() => caching.close())
+  const page = await openPage(caching, { storageState: await admin.page.context().storageState() })
+  // Playwright loses track of a restored page, so this test talks to Chromium itself.
+  const session = await page.context().newCDPSession(page)
+  const run = async (expression) => (await session.send('Runtime.evaluate', { expression })).result.value
+  const hasResult = () => run('document.querySelector("#result") !== null')
+  await page.goto(`${admin.base}/mailboxes/billing`)
+  for (const click of ['first', 'second']) {
+    await run('document.querySelector("#pause [value=send]").click()')
+    await eventually(hasResult)
+    assert.equal((await json('mailbox', 'show', 'billing')).settings.pause, 'send', `after the ${click} click`)
+    await sealmq('mailbox', 'set', 'billing', 'pause=none')
+    await run('history.back()')
+    await eventually(async () => !(await hasResult()) && (await run('document.readyState')) === 'complete')
+  }
+})
+
 test('an action that has changed nothing is a warning', async () => {
   const { page, go } = admin
   await go(jobs)

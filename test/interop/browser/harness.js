@@ -119,9 +119,10 @@ export async function startCluster() {
   return cluster
 }
 
-/** Starts Chromium, which then resolves no name but localhost and uses no proxy. */
-export function startBrowser(args = []) {
+/** Starts Chromium, which then resolves no name but localhost and uses no proxy. options are those of launch. */
+export function startBrowser(args = [], options = {}) {
   return chromium.launch({
+    ...options,
     executablePath: process.env.CHROMIUM ?? '/usr/bin/chromium',
     timeout: patience,
     args: ['--no-proxy-server', '--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE localhost, EXCLUDE 127.0.0.1', ...args],
