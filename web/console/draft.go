@@ -3,8 +3,10 @@ package console
 import (
 	"cmp"
 	"crypto/rand"
+	"crypto/sha256"
 	"encoding/hex"
 	"errors"
+	"fmt"
 	"net/http"
 	"strings"
 
@@ -15,7 +17,7 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-// Key returns the idempotency key of a form. A form that is sent again keeps its key, so its message is stored once.
+// Key returns the random key of a form. A form that is sent again keeps its key, so its message is stored once.
 func (v *visit) Key() string { return cmp.Or(v.Get("key"), rand.Text()[:26]) }
 
 func showNewDraft(v *visit) error { return v.show("draft", "New message", v) }
@@ -81,13 +83,20 @@ func (v *visit) sendBody(to, next string, args []string, options ...client.SendO
 		return err
 	}
 	body := strings.ReplaceAll(v.Get("body"), "\r\n", "\n") // Browsers send every line break as CR LF.
-	_, err := v.Client.Send(v.ctx, to, []byte(body), append(options, client.Key(v.Key()), client.FailFast())...)
+	// A draft that was edited after the back button or after an unknown outcome is another message.
+	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q %q", v.Key(), args, body))
+	options = append(options, client.Key(hex.EncodeToString(sum[:])), client.FailFast())
+	sent, err := v.Client.Send(v.ctx, to, []byte(body), options...)
 	if err != nil {
 		return fail.Needs(wire.ActionSend, to, v.Client, err)
 	}
 	v.RememberAnswer()
-	return v.redirectWith(&notice{Text: "The message is sealed and stored in " + to + ".",
-		Command: v.Command(append(args, "-f", "FILE")...)}, next)
+	n := &notice{Text: "The message is sealed and stored in " + to + ".",
+		Command: v.Command(append(args, "-f", "FILE")...)}
+	if sent.Duplicate {
+		n.Hint = "It had arrived already, and was not stored a second time."
+	}
+	return v.redirectWith(n, next)
 }
 
 // keepDraft shows an error together with what the user has written. err may be nil.

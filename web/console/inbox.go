@@ -181,16 +181,18 @@ func showMessage(v *visit) error {
 			json.Indent(&indented, m.Body, "", "  ") == nil {
 			d.Letter.Text = indented.String()
 		}
-		defer v.rememberShown(m)
+		v.rememberShown(m)
 	}
 	return v.show("message", fmt.Sprintf("Message %d of %s", stored.Seq, stored.Mailbox), d)
 }
 
-// rememberShown keeps what an answer needs of a message, which loses its body.
+// rememberShown keeps only what an answer needs of a message. The correlation is copied, because it is a part of the
+// plaintext, and would keep the body in memory.
 func (v *visit) rememberShown(m *client.Message) {
-	digest := m.Digest()
-	m.Body, m.Headers = nil, nil
-	v.console.shown.Put(v.owner(), digest, m, shownLife)
+	v.console.shown.Put(v.owner(), m.Digest(), &client.Message{
+		ID: m.ID, Sender: m.Sender, SenderKey: m.ReplyKey(), ReplyTo: m.ReplyTo,
+		Correlation: bytes.Clone(m.Correlation),
+	}, shownLife)
 }
 
 func isNotFound(err error) bool { return err != nil && fail.Explain(err).Exit == fail.ExitNotFound }

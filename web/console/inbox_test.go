@@ -2,9 +2,11 @@ package console
 
 import (
 	"regexp"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
+	"weak"
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/manage/local"
@@ -56,5 +58,37 @@ func TestAnswerAndDownloadAreForTheMessageShown(t *testing.T) {
 	check(t, err)
 	if len(stored) != 2 || !slices.Equal(stored[1].Message.Correlation, asked.ID[:]) {
 		t.Errorf("the mailbox has %d messages, of which the last is %+v", len(stored), stored[len(stored)-1].Message)
+	}
+}
+
+func TestDraftThatIsEditedAfterSendingIsANewMessage(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, local.Options{Nodes: 1}, "")
+	s := newSite(t, sessionOf(c.shop, service))
+	for _, step := range []struct {
+		form      string
+		duplicate bool
+	}{{"body=first", false}, {"body=second", false}, {"body=second&headers=a=1", false}, {"body=second", true}} {
+		r := s.post("/inbox/new", "key=K&to=shop&"+step.form)
+		if r.location == "" {
+			t.Fatalf("%s is refused: %s", step.form, content(r.text))
+		}
+		if text := s.shows(r.location, "stored in shop"); strings.Contains(text, "a second time") != step.duplicate {
+			t.Errorf("%s gets %s", step.form, content(text))
+		}
+	}
+	box, err := c.shop.ShowMailbox(t.Context(), "shop")
+	if check(t, err); box.Ready != 3 {
+		t.Errorf("the mailbox has %d messages", box.Ready)
+	}
+}
+
+func TestShownMessageIsRememberedWithoutItsPlaintext(t *testing.T) {
+	v, plaintext := &visit{Session: &Session{}, console: New(nil)}, make([]byte, 1024)
+	kept := weak.Make(&plaintext[0])
+	v.rememberShown(&client.Message{Correlation: plaintext[:8], TraceContext: plaintext[8:16], Body: plaintext[16:]})
+	runtime.GC()
+	if m, _ := v.console.shown.Get(v.owner(), ""); kept.Value() != nil || len(m.Correlation) != 8 {
+		t.Error("the plaintext is still in memory, or the correlation is lost")
 	}
 }
