@@ -83,6 +83,13 @@ func contentOf(m *client.Message) (content, error) {
 	return unwrap(c)
 }
 
+// HeadersOf returns the headers of any received message, including those in its wrapper. It fails if the message has a
+// wrapper that it cannot read.
+func HeadersOf(m *client.Message) (client.Headers, error) {
+	c, err := contentOf(m)
+	return c.headers, err
+}
+
 // fit wraps the body if the headers do not fit into a message. The trace is then also outside the wrapper, where every
 // receiver finds it. If the trace makes the message too large, it is kept only as far as the headers have room.
 func (c content) fit() (content, error) {

@@ -114,7 +114,7 @@ var arrows = map[string][]string{
 	"cmd/internal/command/dev":        {"cmd/internal/command/node", "manage/organisation", "sidecar"},
 	"cmd/internal/command/kubernetes": {"cmd/internal/cli", "manage/kube"},
 	"cmd/internal/command/mailbox":    {"cmd/internal/cli"},
-	"cmd/internal/command/message":    {"cmd/internal/cli", "cmd/internal/program"},
+	"cmd/internal/command/message":    {"cmd/internal/cli", "cmd/internal/program", "sidecar/sqs"},
 	"cmd/internal/command/node":       {"cmd/internal/cli"},
 	"cmd/internal/command/outbox":     {"cmd/internal/cli", "outbox"},
 	"cmd/internal/command/sidecar":    {"cmd/internal/cli", "cmd/internal/program", "sidecar"},

@@ -14,6 +14,7 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/sidecar/sqs"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -160,10 +161,10 @@ func (d *deletion) search(ctx context.Context, c *client.Client) error {
 			return err
 		}
 		searched++
-		if m.Message == nil {
+		if isChosen, err := d.matches(m); err != nil {
 			d.result.Unopened = append(d.result.Unopened, api.Uint64(m.Seq))
-			d.whyUnopened = cmp.Or(d.whyUnopened, m.Err)
-		} else if d.matches(m) {
+			d.whyUnopened = cmp.Or(d.whyUnopened, err)
+		} else if isChosen {
 			d.selectMessage(m)
 		}
 	}
@@ -171,13 +172,26 @@ func (d *deletion) search(ctx context.Context, c *client.Client) error {
 	return nil
 }
 
-func (d *deletion) matches(m *client.StoredMessage) bool {
+// matches reports whether the flags choose a message. It returns an error if it cannot tell.
+func (d *deletion) matches(m *client.StoredMessage) (bool, error) {
+	switch {
+	case m.Message == nil:
+		return false, m.Err
+	case d.orderKey != "" && !m.HasOrderKey(d.orderKey):
+		return false, nil
+	case len(d.headers) == 0:
+		return true, nil
+	}
+	headers, err := sqs.HeadersOf(m.Message)
+	if err != nil {
+		return false, err
+	}
 	for name, wanted := range d.headers {
-		if value, ok := m.Message.Headers[name]; !ok || value != wanted {
-			return false
+		if value, ok := headers[name]; !ok || value != wanted {
+			return false, nil
 		}
 	}
-	return d.orderKey == "" || m.HasOrderKey(d.orderKey)
+	return true, nil
 }
 
 func (d *deletion) selectMessage(m *client.StoredMessage) {
