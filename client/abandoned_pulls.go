@@ -15,15 +15,27 @@ const pullAnswerTime = 500 * time.Millisecond
 // client next, and the messages that were on their way would stay leased.
 type abandonedPulls struct {
 	mu    sync.Mutex
-	pulls []*pullCall
+	pulls []abandonedPull
 }
 
-// add remembers a pull whose caller has stopped waiting, and forgets those that are too old to wait for.
-func (a *abandonedPulls) add(p *pullCall) {
+type abandonedPull struct {
+	since        time.Time
+	awaitRelease func(context.Context)
+}
+
+// add remembers how to wait for the messages of a pull, and forgets the pulls that are too old to wait for.
+func (a *abandonedPulls) add(since time.Time, awaitRelease func(context.Context)) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.pulls = slices.DeleteFunc(a.pulls, func(old *pullCall) bool { return time.Since(old.began) > 2*pullAnswerTime })
-	a.pulls = append(a.pulls, p)
+	a.pulls = slices.DeleteFunc(a.pulls, func(p abandonedPull) bool { return time.Since(p.since) > 2*pullAnswerTime })
+	a.pulls = append(a.pulls, abandonedPull{since, awaitRelease})
+}
+
+// addIfEnded remembers the nacks of a pull if ctx is done. That may be the very reason why its messages did not open.
+func (a *abandonedPulls) addIfEnded(ctx context.Context, nacks *verdictResults) {
+	if ctx.Err() != nil {
+		a.add(time.Now(), func(ctx context.Context) { nacks.wait(ctx) })
+	}
 }
 
 // awaitReleases waits until the messages of the pulls are back in their mailboxes, for at most twice pullAnswerTime.

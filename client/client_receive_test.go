@@ -195,26 +195,38 @@ func TestCancelledReceiveReleases(t *testing.T) {
 }
 
 func TestCloseReleasesWhatACancelledReceiveHasLeased(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f := newFake(t, 1)
-		alice, bob := pair(t, f)
-		mustSend(t, alice, "box", "x")
-		ctx, cancel := context.WithCancel(t.Context())
-		f.onRequest(func(r *fakeRequest) (none fault) {
-			if r.t == wire.TypePull {
-				cancel()
-			}
-			return none
+	for moment, skipped := range map[string]int{"while it pulls": 0, "while it opens the message": 1} {
+		t.Run(moment, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f := newFake(t, 1)
+				alice, bob := pair(t, f)
+				mustSend(t, alice, "box", "x")
+				ctx, cancel := context.WithCancel(t.Context())
+				sincePull := -1
+				f.onRequest(func(r *fakeRequest) (none fault) {
+					if r.t == wire.TypePull || sincePull >= 0 {
+						sincePull++
+					}
+					if sincePull == skipped {
+						cancel()
+					}
+					return none
+				})
+				ms, _ := bob.Receive(ctx, "box")
+				if ctx.Err() == nil {
+					t.Fatal("the call was not cancelled")
+				}
+				if len(ms) > 0 { // The reply can win the race.
+					_ = ms[0].Nack(t.Context(), Release())
+				}
+				bob.Close()
+				time.Sleep(time.Second)
+				if state, deliveries, _ := f.state("box", 1); state != stateReady || deliveries != 0 {
+					t.Errorf("state %d, %d deliveries", state, deliveries)
+				}
+			})
 		})
-		if ms, _ := bob.Receive(ctx, "box"); len(ms) > 0 { // The reply can win the race.
-			_ = ms[0].Nack(t.Context(), Release())
-		}
-		bob.Close()
-		time.Sleep(time.Second)
-		if state, deliveries, _ := f.state("box", 1); state != stateReady || deliveries != 0 {
-			t.Errorf("state %d, %d deliveries", state, deliveries)
-		}
-	})
+	}
 }
 
 func TestWaitingReceiveReportsARefusalAtOnce(t *testing.T) {

@@ -554,5 +554,6 @@ func (p *patternPull) openMessages(ctx context.Context, got []incoming) (message
 		c.nackRefused(in.lease, in.seq, no, func(err error) { back.setResult(i, err) })
 	}
 	back.wait(ctx)
+	c.abandoned.addIfEnded(ctx, back)
 	return messages, again
 }

@@ -134,7 +134,7 @@ func (p *pullCall) abandon() {
 	if answered {
 		p.releasing.Do(p.releaseUnread)
 	}
-	p.c.abandoned.add(p)
+	p.c.abandoned.add(p.began, p.awaitRelease)
 }
 
 // awaitRelease waits until the messages of a pull that its caller has left are back, if its reply comes in time.
@@ -176,7 +176,7 @@ func (r *reader) openPulled(ctx context.Context, parts []*delivery, sqs bool) (m
 		r.c.learnSessions(d)
 		total += len(d.Items)
 	}
-	back := make(chan struct{}, total)
+	back, opened := newVerdictResults(total), 0
 	var refused refusedKeys
 	for _, d := range parts {
 		// The delivery goes back to the pool when its last message is opened, so keep what is needed after that.
@@ -186,27 +186,24 @@ func (r *reader) openPulled(ctx context.Context, parts []*delivery, sqs bool) (m
 			if sqs && refused.blocks(d, i) { // The node does not take it back together with its predecessor.
 				r.c.queueVerdict(settleKey{l.mailbox, l.id, released}, settleOp{seq: seq, then: func(error) {}})
 			}
-			switch m, refusal := refused.open(ctx, r, d, i); {
-			case m != nil:
+			m, refusal := refused.open(ctx, r, d, i)
+			place := opened
+			opened++
+			if m != nil {
 				ms = append(ms, m)
-			case refusal != nil:
-				no = refusal.err
-				r.c.nackRefused(l, seq, refusal, func(error) { back <- struct{}{} })
-			default:
-				back <- struct{}{}
 			}
+			if refusal == nil {
+				back.setResult(place, nil)
+				continue
+			}
+			no = refusal.err
+			r.c.nackRefused(l, seq, refusal, func(err error) { back.setResult(place, err) })
 		}
-	}
-	if len(ms) > 0 {
-		return ms, no
 	}
 	// The program may end after this call, and messages that are not given back by then would stay leased.
-	for range total {
-		select {
-		case <-back:
-		case <-ctx.Done():
-			return nil, no
-		}
+	if len(ms) == 0 {
+		back.wait(ctx)
 	}
-	return nil, no
+	r.c.abandoned.addIfEnded(ctx, back)
+	return ms, no
 }
