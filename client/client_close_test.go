@@ -120,6 +120,27 @@ func TestCloseReturnsOnlyUnreportedFailures(t *testing.T) {
 	}
 }
 
+func TestASpanDoesNotReportAFailureToTheProgram(t *testing.T) {
+	withPair(t, func(t *testing.T, _ *fakeCluster, alice, _ *Client) {
+		printedBy(alice)
+		alice.opts.Trace = func(ctx context.Context, _ Operation) (context.Context, func(OperationResult)) {
+			return ctx, func(OperationResult) {}
+		}
+		ctx, tooLarge := t.Context(), make([]byte, 2<<20)
+		s := alice.Sender("box")
+		s.Send(ctx, tooLarge, OrderKey("told"), Then(func(Sent, error) {}))
+		succeeds(t, errorOf(s.Send(ctx, nil, OrderKey("told")).Wait(ctx)))
+		s.Send(ctx, tooLarge, OrderKey("unnoticed"))
+		if _, err := s.Send(ctx, nil, OrderKey("unnoticed")).Wait(ctx); !errs.Is(err, CodePredecessorFailed) {
+			t.Errorf("the next message of the key: %v", err)
+		}
+		s.Send(ctx, tooLarge)
+		if err := alice.Close(); !errs.Is(err, CodeTooLarge) {
+			t.Errorf("Close returns %v", err)
+		}
+	})
+}
+
 func TestFailedKeysAreLoggedAndBounded(t *testing.T) {
 	withPair(t, func(t *testing.T, _ *fakeCluster, alice, _ *Client) {
 		printed, s := printedBy(alice), alice.Sender("box")

@@ -53,6 +53,7 @@ type Pending struct {
 
 	fixed     uint8 // how often a node rejected it for a reason that could be repaired
 	rechecked bool  // sealing failed, and the mailbox or the clocks were checked again
+	onlySpan  bool  // the program has no Then, so the function in then only ends the span
 
 	// Owned by the sender until the message has ended, and never changed after that: Wait and Then read them without
 	// the sender's lock.
@@ -117,7 +118,9 @@ func (p *Pending) noteReported() {
 // callThen calls the function of [Then]. The caller must hold no lock.
 func (p *Pending) callThen() {
 	p.then(p.sent, p.err)
-	p.noteReported()
+	if !p.onlySpan {
+		p.noteReported()
+	}
 }
 
 // resultAtTimeout returns the result of the message, or else the error for a wait that ctx has ended.

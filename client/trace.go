@@ -132,6 +132,7 @@ func (c *Client) traceSend(ctx context.Context, op Operation, opts []SendOption)
 func (s *Sender) tracePending(ctx context.Context, p *Pending, opts []SendOption) context.Context {
 	ctx, end := s.c.traceSend(ctx, Operation{Name: OperationSend, Destination: s.box.name}, opts)
 	then := p.then
+	p.onlySpan = then == nil
 	p.then = func(sent Sent, err error) {
 		end(sent, err)
 		if then != nil {
