@@ -231,7 +231,7 @@ test('a message that a worker has taken can still be answered, and its download 
 })
 
 test('the lists fit a phone, even with a long name', async (t) => {
-  const worker = cluster.start(process.env.SEALMQ, ['--as', 'billing', 'recv', 'billing.mail', '--follow'])
+  const worker = cluster.start(process.env.SEALMQ, ['--as', 'billing', 'recv', 'billing.mail', '--follow', '--ack'])
   t.after(() => worker.stop())
   const { page, go } = admin
   const desk = page.viewportSize()
