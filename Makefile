@@ -1,5 +1,6 @@
 # SealMQ. `make demo` shows the main job, `make test` proves it.
 GO ?= go
+PYTHON ?= python3.15
 # Tests and checks compile as make build does, so that they share its packages in the build cache.
 export CGO_ENABLED = 0
 export GOFLAGS += -trimpath
@@ -59,16 +60,15 @@ SIM_EXACT = overlay=$$($(GO) run ./test/sim/exact bin/exact) && \
   $(SIM_BUILD) -overlay "$$overlay" -o bin/exact/sim.test && bin/exact/sim.test $${overlay:+-exact}
 SIM = $(if $(EXACT),$(SIM_EXACT),$(SIM_BUILD) -o bin/sim.test && bin/sim.test)
 
-# Programs from conda-forge have thousands of files, so they are installed outside this tree. $(call prefix,NAME,FILES)
-# is the directory for the packages that FILES list, and changes with them.
+# Python's libraries and the programs from conda-forge have thousands of files, so they are installed outside this tree.
+# $(call prefix,NAME,FILES) is the directory for the packages that FILES list, and changes with them.
 CACHE = $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/sealmq
 prefix = $(CACHE)/$1-$(firstword $(shell cat $2 | cksum))
 PYTHON_LINTERS = tools/lint/python.txt
 
 # The tests with real clients.
 INTEROP = test/interop
-INTEROP_LISTS = $(INTEROP)/python/packages.txt $(PYTHON_LINTERS)
-PYTHON_ENV = $(call prefix,interop,$(INTEROP_LISTS))
+PYTHON_ENV = $(call prefix,interop,$(INTEROP)/python/requirements.txt)
 BROWSER = $(INTEROP)/browser
 
 # The programs for the tests of the chart. CI needs only Helm.
@@ -76,27 +76,26 @@ DEPLOY = test/deploy
 HELM_ENV = $(call prefix,helm,$(DEPLOY)/helm.txt)
 KUBERNETES_ENV = $(call prefix,kubernetes,$(DEPLOY)/kubernetes.txt)
 
-# The Python package is built and tested with the oldest Python that it supports. VENV has it installed.
-PACKAGE_LISTS = client/python/packages.txt $(PYTHON_LINTERS)
+# PACKAGE_ENV builds, tests and lints the Python package. VENV has it installed.
+PACKAGE_LISTS = client/python/requirements.txt $(PYTHON_LINTERS)
 PACKAGE_ENV = $(call prefix,python,$(PACKAGE_LISTS))
 VENV = $(CURDIR)/bin/venv
-NEWEST_PYTHON_ENV = $(call prefix,newest-python,client/python/installtests/packages.txt)
 
-# The pipeline test has its own Node.js and Python, with the drivers for PostgreSQL.
+# The pipeline test has its own environments, with the drivers for PostgreSQL.
 PIPELINE = test/pipeline
-PIPELINE_LISTS = $(PIPELINE)/packages.txt $(PYTHON_LINTERS)
-PIPELINE_ENV = $(call prefix,pipeline,$(PIPELINE_LISTS))
-OLDER_PIPELINE_ENV = $(call prefix,older-pipeline,$(PIPELINE)/older-packages.txt)
+PIPELINE_ENV = $(call prefix,pipeline,$(PIPELINE)/requirements.txt)
+OLDER_PIPELINE_ENV = $(call prefix,older-pipeline,$(PIPELINE)/older-requirements.txt)
 
-# So do the tests of the guide for Python's web frameworks.
+# The tests of the guide for Python's web frameworks also run ruff.
 FRAMEWORKS = test/frameworks
-FRAMEWORKS_LISTS = $(FRAMEWORKS)/packages.txt $(PYTHON_LINTERS)
+FRAMEWORKS_LISTS = $(FRAMEWORKS)/requirements.txt $(PYTHON_LINTERS)
 FRAMEWORKS_ENV = $(call prefix,frameworks,$(FRAMEWORKS_LISTS))
 FRAMEWORKS_VENV = $(CURDIR)/bin/frameworks-venv
 
 JS_CLIENT = client/typescript/dist/client/index.js
 
-DJANGO_ENV = $(call prefix,django,test/django/packages.txt)
+DJANGO_ENV = $(call prefix,django,test/django/requirements.txt)
+REDIS_ENV = $(call prefix,redis,test/django/packages.txt)
 
 STORES_LIST = cmd/sealmq/toolstest/testdata/stores.txt
 STORES_ENV = $(call prefix,stores,$(STORES_LIST))
@@ -104,7 +103,7 @@ STORES_ENV = $(call prefix,stores,$(STORES_LIST))
 VAULT_LIST = cmd/sealmq/toolstest/testdata/vault.txt
 VAULT_ENV = $(call prefix,vault,$(VAULT_LIST))
 
-DOCS_ENV = $(call prefix,docs,tools/docs/packages.txt)
+DOCS_ENV = $(call prefix,docs,tools/docs/requirements.txt)
 LINT_ENV = $(call prefix,lint,tools/lint/packages.txt)
 
 # $(call conda,DIR,FILES) installs the packages that FILES list from conda-forge into DIR, once.
@@ -113,6 +112,12 @@ conda = test -e '$1/installed' || { \
     "on the PATH. It is a single program: see https://mamba.readthedocs.io, under Micromamba Installation" >&2; exit 1; }; \
   echo "installing $2 into $1" && rm -rf '$1' && \
   micromamba create --yes --quiet --no-pyc --override-channels --channel conda-forge --prefix '$1' $(addprefix --file ,$2) && \
+  touch '$1/installed'; }
+
+# $(call pip,DIR,FILES) makes a virtual environment in DIR with the libraries that FILES list, once.
+pip = test -e '$1/installed' || { \
+  echo "installing $2 into $1" && $(PYTHON) -m venv --clear --without-pip '$1' && \
+  $(PYTHON) -m pip --python '$1/bin/python' install --quiet --no-compile $(addprefix --requirement ,$2) && \
   touch '$1/installed'; }
 
 EVERYDAY = demo build test check lint test-full test-race test-js sim generate ci
@@ -178,7 +183,7 @@ test-tools: ## the tests that need root, systemd, curl, jq, HAProxy or promtool
 	$(TEST) -count=1 $(TOOLS)
 	$(GO) test -C tools/release -count=1 -vet=off .
 
-test-outbox: test-pipeline ## the outbox, and a pipeline in three languages through kills and restores; needs PostgreSQL, PgBouncer and micromamba
+test-outbox: test-pipeline ## the outbox, and a pipeline in three languages through kills and restores; needs PostgreSQL, PgBouncer, Node.js and Python
 	$(TEST) -count=1 $(POSTGRES_TESTS)
 
 # The oldest supported PostgreSQL and the newest. PostgreSQL does not run as root, so every user must reach its programs.
@@ -193,16 +198,15 @@ test-postgres: ## the Go tests of the outbox with PostgreSQL 13 and 18; needs Pg
 	done; \
 	test -z "$$failed" || { echo "FAILED with PostgreSQL$$failed" >&2; exit 1; }
 
-test-pipeline: export PATH := $(PIPELINE_ENV)/bin:$(PATH)
 test-pipeline: build pipeline-tools $(JS_CLIENT) $(PIPELINE)/node/node_modules/.package-lock.json ## the pipeline of make test-outbox; SEED= and ROUNDS= for other and more faults; RUN= for some tests
-	@$(call conda,$(OLDER_PIPELINE_ENV),$(PIPELINE)/older-packages.txt)
+	@$(call pip,$(OLDER_PIPELINE_ENV),$(PIPELINE)/older-requirements.txt)
 	$(GO) build -o bin/test/ ./$(PIPELINE)/goservice
 	$(TEST) -count=1 -v ./$(PIPELINE) -sealmq '$(CURDIR)/bin/sealmq' -goservice '$(CURDIR)/bin/test/goservice' \
-	  -tools '$(PIPELINE_ENV)' -older-python '$(OLDER_PIPELINE_ENV)/bin/python' $(if $(RUN),-run '$(RUN)') \
+	  -python '$(PIPELINE_ENV)/bin/python' -older-python '$(OLDER_PIPELINE_ENV)/bin/python' $(if $(RUN),-run '$(RUN)') \
 	  $(if $(SEED),-seed $(SEED)) $(if $(ROUNDS),-rounds $(ROUNDS))
 
 pipeline-tools:
-	@$(call conda,$(PIPELINE_ENV),$(PIPELINE_LISTS))
+	@$(call pip,$(PIPELINE_ENV),$(PIPELINE)/requirements.txt)
 
 # The compiler rewrites every file, which would break the tests of another target that is running.
 $(JS_CLIENT): client/typescript/node_modules/.package-lock.json client/typescript/tsconfig.json $(shell find client/typescript/src)
@@ -212,46 +216,49 @@ test-js: client/typescript/node_modules/.package-lock.json ## the Node.js client
 	cd client/typescript && npm test && npm run test:package
 
 python-tools:
-	@$(call conda,$(PACKAGE_ENV),$(PACKAGE_LISTS))
+	@$(call pip,$(PACKAGE_ENV),$(PACKAGE_LISTS))
 
 # $(call venv,ENV,DIR) makes a virtual environment in DIR, with the packages of ENV and a wheel of this tree.
-venv = '$1/bin/python' -m venv --clear --system-site-packages --without-pip '$2' && \
+venv = '$1/bin/python' -m venv --clear --without-pip '$2' && \
+  echo '$1'/lib/python3.*/site-packages >"$$(echo '$2'/lib/python3.*/site-packages)/libraries.pth" && \
   SEALMQ_WHEEL_PROGRAM='$(CURDIR)/bin/sealmq' '$2/bin/python' -m pip install --quiet --no-index --no-build-isolation ./client/python
 
 python-package: build python-tools
 	$(call venv,$(PACKAGE_ENV),$(VENV))
 
-test-python: python-package ## the Python package as an installed wheel; needs micromamba; RUN= for some tests
+test-python: python-package ## the Python package as an installed wheel; needs Python; RUN= for some tests
 	cd client/python && '$(VENV)/bin/python' -I -m pytest -q -p no:cacheprovider \
 	  -o faulthandler_timeout=600 -o faulthandler_exit_on_timeout=true $(if $(RUN),-k '$(RUN)')
 
-test-guides: python-tools client/typescript/node_modules/.package-lock.json ## type-check the guides' tables of calls for Node.js and Python; needs Node.js and micromamba
+test-guides: python-tools client/typescript/node_modules/.package-lock.json ## type-check the guides' tables of calls for Node.js and Python; needs both
 	$(TEST) -count=1 -run '^TestGuideCallsIn(NodeJS|Python)$$' ./test/repo \
 	  -tsc '$(CURDIR)/client/typescript/node_modules/.bin/tsc' -mypy '$(PACKAGE_ENV)/bin/mypy'
 
-test-pip: build python-tools ## pip install from the wheel and from Git, with the oldest and the newest dependencies; needs micromamba and PyPI; RUN= for some, such as oldest-wheel
-	@$(if $(findstring oldest,$(RUN)),,$(call conda,$(NEWEST_PYTHON_ENV),client/python/installtests/packages.txt))
-	cd client/python && NEWEST_PYTHON='$(NEWEST_PYTHON_ENV)/bin/python' '$(PACKAGE_ENV)/bin/python' -I -B -m pytest -q -rP \
+test-pip: build python-tools ## pip install from the wheel and from Git, with the oldest and the newest dependencies; needs Python and PyPI; RUN= for some, such as oldest-wheel
+	cd client/python && '$(PACKAGE_ENV)/bin/python' -I -B -m pytest -q -rP \
 	  -p no:cacheprovider -o faulthandler_timeout=900 -o faulthandler_exit_on_timeout=true installtests $(if $(RUN),-k '$(RUN)')
 
-test-frameworks: export PATH := $(PATH):$(PIPELINE_ENV)/bin
-test-frameworks: build pipeline-tools $(JS_CLIENT) ## the code of the guide for Flask and FastAPI, and jobs that hang in every guide's worker; needs PostgreSQL and micromamba; RUN= for one, such as Flask or Hangs
-	@$(call conda,$(FRAMEWORKS_ENV),$(FRAMEWORKS_LISTS))
+test-frameworks: export PATH := $(FRAMEWORKS_ENV)/bin:$(PATH)
+test-frameworks: build $(JS_CLIENT) ## the code of the guide for Flask and FastAPI, and jobs that hang in every guide's worker; needs PostgreSQL, Node.js and Python; RUN= for one, such as Flask or Hangs
+	@$(call pip,$(FRAMEWORKS_ENV),$(FRAMEWORKS_LISTS))
 	$(call venv,$(FRAMEWORKS_ENV),$(FRAMEWORKS_VENV))
 	$(TEST) -count=1 -v -run 'TestGuide/$(RUN)' ./$(FRAMEWORKS) -python '$(FRAMEWORKS_VENV)/bin/python'
 
-test-django: build ## the Django application and its page; needs PostgreSQL, memcached and micromamba; RUN= for some tests
-	@$(call conda,$(DJANGO_ENV),test/django/packages.txt)
-	$(call venv,$(DJANGO_ENV),$(CURDIR)/bin/django-venv)
-	PATH="$$PATH:$(DJANGO_ENV)/bin" $(TEST) -count=1 -v ./test/django -python '$(CURDIR)/bin/django-venv/bin/python' -select '$(RUN)'
+django-tools:
+	@$(call pip,$(DJANGO_ENV),test/django/requirements.txt)
+	@$(call conda,$(REDIS_ENV),test/django/packages.txt)
 
-test-django-versions: build ## the same with Django 5.2 and psycopg2, and with the newest Django and asgiref; also needs PyPI
-	@$(call conda,$(DJANGO_ENV),test/django/packages.txt)
+test-django: build django-tools ## the Django application and its page; needs PostgreSQL, memcached, Python and micromamba; RUN= for some tests
+	$(call venv,$(DJANGO_ENV),$(CURDIR)/bin/django-venv)
+	PATH="$$PATH:$(DJANGO_ENV)/bin:$(REDIS_ENV)/bin" $(TEST) -count=1 -v ./test/django -python '$(CURDIR)/bin/django-venv/bin/python' -select '$(RUN)'
+
+# With asgiref 3.11.1, the copies of a context share a cache client.
+test-django-versions: build django-tools ## the same with Django 5.2 and psycopg2, and with the newest Django and asgiref; also needs PyPI
 	$(call venv,$(DJANGO_ENV),$(CURDIR)/bin/django-oldest)
 	$(call venv,$(DJANGO_ENV),$(CURDIR)/bin/django-newest)
-	bin/django-oldest/bin/python -m pip install --quiet 'django==5.2.*' psycopg2-binary
+	bin/django-oldest/bin/python -m pip install --quiet 'django==5.2.*' asgiref==3.11.1 psycopg2-binary
 	bin/django-newest/bin/python -m pip install --quiet --upgrade django asgiref
-	PATH="$$PATH:$(DJANGO_ENV)/bin" $(TEST) -count=1 -v ./test/django -select '$(RUN)' \
+	PATH="$$PATH:$(DJANGO_ENV)/bin:$(REDIS_ENV)/bin" $(TEST) -count=1 -v ./test/django -select '$(RUN)' \
 	  -python '$(CURDIR)/bin/django-oldest/bin/python,$(CURDIR)/bin/django-newest/bin/python'
 
 bench-python: python-package $(JS_CLIENT) ## the Python package beside boto3 and the Node.js client, in about ten minutes; AGAINST= a Python with another version
@@ -271,13 +278,13 @@ lies-planted: build ## put known bugs back into the Go client, one at a time; th
 %/node_modules/.package-lock.json: %/package-lock.json
 	cd $* && npm ci --include=dev --ignore-scripts
 
-interop: ## the sidecar with Amazon's SDKs, Celery, sqs-consumer and curl; needs Node.js, curl, micromamba, aws and Java
+interop: ## the sidecar with Amazon's SDKs, Celery, sqs-consumer and curl; needs Node.js, curl, Python, aws and Java
 	@$(MAKE) --no-print-directory -j3 build $(INTEROP)/node/node_modules/.package-lock.json interop-python
 	cd $(INTEROP) && $(WORKSPACE) $(GO) test -count=1 -vet=off -parallel 16 -timeout $(TIMEOUT_MINUTES)m -v $(if $(RUN),-run '$(RUN)') \
 	  -sealmq '$(CURDIR)/bin/sealmq' -python '$(PYTHON_ENV)'
 	$(if $(RUN),,@$(MAKE) --no-print-directory browser)
 
-test-celery: build interop-python $(INTEROP)/node/node_modules/.package-lock.json ## the Celery page with its oldest and the newest versions; needs Node.js, micromamba and PyPI; RUN= for some
+test-celery: build interop-python $(INTEROP)/node/node_modules/.package-lock.json ## the Celery page with its oldest and the newest versions; needs Node.js, Python and PyPI; RUN= for some
 	for age in oldest newest; do '$(PYTHON_ENV)/bin/python' -m venv --clear bin/celery-$$age || exit; done
 	bin/celery-oldest/bin/pip install --quiet $$(sed -n \
 	  's/^The oldest versions that work are Celery \(.*\), kombu \(.*\) and boto3 \([0-9.]*\)\. .*/celery[sqs]==\1 kombu==\2 boto3==\3/p' docs/start/celery.md)
@@ -297,10 +304,10 @@ browser: ## the tests of the pages in make interop; needs Node.js, Chromium and 
 	  node --test --test-timeout=1200000 --test-reporter=spec
 
 interop-python:
-	@$(call conda,$(PYTHON_ENV),$(INTEROP_LISTS))
+	@$(call pip,$(PYTHON_ENV),$(INTEROP)/python/requirements.txt)
 
-docs: tools/docs/node_modules/.package-lock.json ## the manual as a static site in bin/site; needs micromamba and npm
-	@$(call conda,$(DOCS_ENV),tools/docs/packages.txt)
+docs: tools/docs/node_modules/.package-lock.json ## the manual as a static site in bin/site; needs Python and npm
+	@$(call pip,$(DOCS_ENV),tools/docs/requirements.txt)
 	NO_MKDOCS_2_WARNING=1 PYTHONDONTWRITEBYTECODE=1 '$(DOCS_ENV)/bin/mkdocs' build --config-file tools/docs/mkdocs.yml
 	@echo "to browse and search it: '$(DOCS_ENV)/bin/python' -m http.server --bind 127.0.0.1 --directory bin/site"
 
@@ -320,7 +327,7 @@ endif
 
 check: lint-go test-repo ## what needs only Go: formatting, vet, staticcheck, borders, links, the released API, FIPS mode, other systems
 
-lint: ## all linters; needs Node.js and micromamba; lint-go, lint-python, lint-js and lint-shell run those of one language
+lint: ## all linters; needs Node.js, Python and micromamba; lint-go, lint-python, lint-js and lint-shell run those of one language
 	@$(MAKE) --no-print-directory --keep-going lint-shell lint-python lint-js lint-go
 
 # $(call sources,PATTERNS) lists the files that Git does not ignore, so that the linters also see new ones.
@@ -342,8 +349,8 @@ lint-shell:
 PYTHON_PROGRAMS = $(foreach f,$(call sources,'*.py'),$(if $(filter test_% conftest.py,$(notdir $f)),,$f))
 # $(call mypy,ENV,FILES) checks files with the libraries of ENV. It takes one directory at a time, because programs in
 # different directories may have the same name.
-mypy = $(foreach d,$(sort $(dir $2)),'$1/bin/mypy' --cache-dir '$1/mypy' --config-file tools/lint/mypy.ini \
-  $(filter $(wildcard $d*.py),$2) &&) true
+mypy = $(foreach d,$(sort $(dir $2)),'$(PACKAGE_ENV)/bin/mypy' --python-executable '$1/bin/python' --cache-dir '$1/mypy' \
+  --config-file tools/lint/mypy.ini $(filter $(wildcard $d*.py),$2) &&) true
 
 # The projects in FRAMEWORKS and test/django are fixtures that only their tests complete, so mypy leaves them out.
 lint-python: python-tools interop-python pipeline-tools
@@ -506,5 +513,5 @@ fuzz: ## every fuzz target for ten seconds on one CPU; FUZZTIME= for another tim
 	  xargs -n 2 -P "$$(getconf _NPROCESSORS_ONLN)" sh -c \
 	  '$(GO) test -vet=off -run "^$$" -fuzz "^$$1$$" -fuzztime $(FUZZTIME) -parallel 1 "$$0" || { echo "$$1 has failed" >&2; exit 1; }'
 
-.PHONY: help ci release-check lint lint-tools lint-js-tools lint-shell lint-python lint-js lint-go rekeys test-repo build packages test-packages vulns demo test test-race test-full test-tools test-outbox test-postgres test-pipeline pipeline-tools test-js python-tools python-package test-python test-guides test-pip test-frameworks test-django test-django-versions bench-python conformance lies lies-planted interop interop-python test-celery test-java docs chart test-deploy browser check promises claims bench bench-peers bench-topics bench-readme $(PUBLISHED) bench-figures generate prove prove-sample sim sim-years sim-exact sim-planted stores vault soak fuzz
+.PHONY: help ci release-check lint lint-tools lint-js-tools lint-shell lint-python lint-js lint-go rekeys test-repo build packages test-packages vulns demo test test-race test-full test-tools test-outbox test-postgres test-pipeline pipeline-tools test-js python-tools python-package test-python test-guides test-pip test-frameworks django-tools test-django test-django-versions bench-python conformance lies lies-planted interop interop-python test-celery test-java docs chart test-deploy browser check promises claims bench bench-peers bench-topics bench-readme $(PUBLISHED) bench-figures generate prove prove-sample sim sim-years sim-exact sim-planted stores vault soak fuzz
 .DEFAULT_GOAL := help

@@ -15,7 +15,7 @@ import (
 )
 
 var (
-	pythonFlag = flag.String("python", "", "Pythons that have the package and packages.txt, separated by commas")
+	pythonFlag = flag.String("python", "", "Pythons that have the package and requirements.txt, separated by commas")
 	selectFlag = flag.String("select", "", "an expression for pytest's -k")
 )
 

@@ -13,7 +13,7 @@ import (
 	"github.com/sealmq/sealmq/test/testkit/pgtest"
 )
 
-var pythonFlag = flag.String("python", "", "the absolute path of a Python that has the package and packages.txt")
+var pythonFlag = flag.String("python", "", "the absolute path of a Python that has the package and requirements.txt")
 
 func TestGuide(t *testing.T) {
 	if *pythonFlag == "" {

@@ -59,7 +59,7 @@ class Project:
         self._server = WEB_SERVERS[framework]
         self.worker = read_commands(SECTIONS[framework])[0]
         self.directory = directory
-        self.path = f"{Path(sys.executable).parent}:{sys.base_prefix}/bin"
+        self.path = f"{Path(sys.executable).parent}:{Path(shutil.which('flask')).parent}"
         self._started = []
         self._environment = {
             "PATH": self.path,

@@ -40,8 +40,12 @@ func isolate(dir string) (*trap, error) {
 		t.requests.Add(1)
 		http.Error(w, "this is the default endpoint, not a sidecar", http.StatusBadRequest)
 	}))
+	path := filepath.Join(home, "bin") + ":"
+	if *pythonDir != "" { // Through a link, Python would not find its virtual environment.
+		path += filepath.Join(*pythonDir, "bin") + ":"
+	}
 	environment := map[string]string{
-		"PATH":                        filepath.Join(home, "bin") + ":" + os.Getenv("PATH"),
+		"PATH":                        path + os.Getenv("PATH"),
 		"HOME":                        home,
 		"TMPDIR":                      dir,
 		"LANG":                        "C.UTF-8",
@@ -69,9 +73,6 @@ func isolate(dir string) (*trap, error) {
 func linkPrograms(bin string) error {
 	programs := map[string]string{"sealmq": *binary}
 	if *pythonDir != "" {
-		// The environment has more programs than Python, which must not hide those of the system.
-		programs["python3"] = filepath.Join(*pythonDir, "bin", "python3")
-		programs["celery"] = filepath.Join(*pythonDir, "bin", "celery")
 		// The node on the PATH may be a version manager's script, which needs the real home.
 		node, err := exec.Command("node", "--print", "process.execPath").Output()
 		if err != nil {

@@ -21,7 +21,7 @@ import (
 
 var (
 	binary    = flag.String("sealmq", "", "absolute path of the sealmq binary")
-	pythonDir = flag.String("python", "", "absolute path of the environment that has python/packages.txt installed")
+	pythonDir = flag.String("python", "", "absolute path of the environment that has python/requirements.txt installed")
 	javaDir   = flag.String("java", "", "absolute path of what Maven has built from the folder java")
 )
 

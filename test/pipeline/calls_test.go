@@ -39,10 +39,10 @@ func runCallTests(t *testing.T, commandLine ...string) {
 
 func TestCallsInNodeJS(t *testing.T) {
 	t.Parallel()
-	runCallTests(t, "node", "--test", "--test-timeout=300000", "--test-reporter=spec", "node/calls.test.js")
+	runCallTests(t, findNode(t), "--test", "--test-timeout=300000", "--test-reporter=spec", "node/calls.test.js")
 }
 
-// The older packages have asyncpg, and also run the blocking calls through PgBouncer.
+// With SQLAlchemy 2.0, each driver runs once, and psycopg both blocks and awaits.
 func TestCallsInPython(t *testing.T) {
 	t.Parallel()
 	runPytest := func(t *testing.T, python, selection string) {
@@ -50,8 +50,6 @@ func TestCallsInPython(t *testing.T) {
 		runCallTests(t, python, "-B", "-m", "pytest", "-q", "--tb=short", "-p", "no:cacheprovider", "-k", selection,
 			"python/calls")
 	}
-	t.Run("newest", func(t *testing.T) { runPytest(t, findTool("python"), "not asyncpg") })
-	t.Run("older", func(t *testing.T) {
-		runPytest(t, *olderPythonFlag, "asyncpg or (PgBouncer and not async)")
-	})
+	t.Run("newest", func(t *testing.T) { runPytest(t, *pythonFlag, "") })
+	t.Run("older", func(t *testing.T) { runPytest(t, *olderPythonFlag, "SQLAlchemy and (PgBouncer or scoped)") })
 }

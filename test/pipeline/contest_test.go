@@ -21,7 +21,7 @@ func TestContestedKeyEndsWithTheSendersValue(t *testing.T) {
 			GRANT SELECT, INSERT, UPDATE ON customers TO app;
 			INSERT INTO customers VALUES ('ann', 'old'), ('bob', 'old')`)
 	}
-	contest := exec.CommandContext(t.Context(), findTool("python"), "-B", "python/contest.py")
+	contest := exec.CommandContext(t.Context(), *pythonFlag, "-B", "python/contest.py")
 	contest.Env = []string{
 		"DATABASE_URL=" + p.orders.formatURL("app"), "PYTHONPATH=" + findSource(t, "../../client/python"),
 	}

@@ -26,7 +26,9 @@ package pipeline
 
 import (
 	"flag"
+	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -36,8 +38,8 @@ import (
 var (
 	sealmqFlag      = flag.String("sealmq", "", "the absolute path of the program sealmq")
 	goServiceFlag   = flag.String("goservice", "", "the absolute path of the program that ./goservice builds")
-	toolsFlag       = flag.String("tools", "", "the directory into which packages.txt is installed")
-	olderPythonFlag = flag.String("older-python", "", "the program python with the packages of older-packages.txt")
+	pythonFlag      = flag.String("python", "", "the program python with the libraries of requirements.txt")
+	olderPythonFlag = flag.String("older-python", "", "the program python with the libraries of older-requirements.txt")
 	seedFlag        = flag.Uint64("seed", 1, "the seed for the order of the faults and for their victims")
 	roundsFlag      = flag.Int("rounds", 1, "how often each fault occurs")
 )
@@ -49,12 +51,18 @@ const (
 )
 
 func needPrograms(t *testing.T) {
-	if *sealmqFlag == "" || *goServiceFlag == "" || *toolsFlag == "" || *olderPythonFlag == "" {
+	if *sealmqFlag == "" || *goServiceFlag == "" || *pythonFlag == "" || *olderPythonFlag == "" {
 		testkit.CannotRun(t, "this test needs the programs that make test-outbox builds")
 	}
 }
 
-func findTool(name string) string { return filepath.Join(*toolsFlag, "bin", name) }
+// findNode returns the path of Node.js. The node on the PATH may be a version manager's script, which needs the user's
+// environment.
+func findNode(t *testing.T) string {
+	path, err := exec.CommandContext(t.Context(), "node", "--print", "process.execPath").Output()
+	check(t, err)
+	return strings.TrimSpace(string(path))
+}
 
 func check(t *testing.T, err error) {
 	t.Helper()

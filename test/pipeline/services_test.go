@@ -136,8 +136,8 @@ func (p *pipeline) createWorkers() {
 func (p *pipeline) addWorker(service, mailbox, language string, environment ...string) *worker {
 	programs := map[string][]string{
 		"Go":      {*goServiceFlag},
-		"Node.js": {"node", findSource(p.t, "node/main.ts")},
-		"Python":  {findTool("python"), "-B", findSource(p.t, "python/main.py")},
+		"Node.js": {findNode(p.t), findSource(p.t, "node/main.ts")},
+		"Python":  {*pythonFlag, "-B", findSource(p.t, "python/main.py")},
 	}
 	defaults := []string{
 		"SEALMQ_CONTEXT=" + p.cluster.credentialsOf(service), "SEALMQ_PROGRAM=" + *sealmqFlag,

@@ -1,17 +1,14 @@
-"""pip install as users run it: in a new virtual environment, with build isolation, and with dependencies from PyPI.
-
-The oldest dependencies meet the oldest Python, which runs this file. The newest meet the Python in $NEWEST_PYTHON.
-"""
+"""pip install as users run it: in a new virtual environment, with build isolation, and with dependencies from PyPI."""
 
 import json
 import os
 import re
 import subprocess
 import sys
+import tomllib
 from pathlib import Path
 
 import pytest
-import tomli
 
 PACKAGE = Path(__file__).parents[1]
 REPOSITORY = PACKAGE.parents[1]
@@ -26,7 +23,7 @@ def run(*command, cwd=None, **variables):
 
 def read_minimums():
     """Return the oldest version that the project allows of each dependency, including those of its build."""
-    document = tomli.loads((PACKAGE / "pyproject.toml").read_text())
+    document = tomllib.loads((PACKAGE / "pyproject.toml").read_text())
     needs = document["build-system"]["requires"] + document["project"]["dependencies"]
     needs += document["project"]["optional-dependencies"]["tracing"]
     return dict(re.fullmatch(r"([\w-]+)>=([\d.]+)", need).groups() for need in needs)
@@ -43,10 +40,9 @@ def test_install(tmp_path, age, source):
     minimums = read_minimums() if age == "oldest" else {}
     constraints = tmp_path / "constraints.txt"
     constraints.write_text("".join(f"{name}=={version}\n" for name, version in minimums.items()))
-    run(sys.executable if minimums else os.environ["NEWEST_PYTHON"], "-m", "venv", tmp_path / "venv")
+    run(sys.executable, "-m", "venv", tmp_path / "venv")
     python, pip = tmp_path / "venv/bin/python", tmp_path / "venv/bin/pip"
-    # Unlike the option, the variable also reaches the environment of the build, in the pip of the oldest Python.
-    limited = {"PIP_CONSTRAINT": str(constraints)}
+    limited = dict.fromkeys(["PIP_CONSTRAINT", "PIP_BUILD_CONSTRAINT"], str(constraints))
 
     if source == "wheel":
         program = str(REPOSITORY / "bin/sealmq")

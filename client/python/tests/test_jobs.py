@@ -16,11 +16,6 @@ from helpers import PATIENCE, eventually, is_empty
 import sealmq
 import sealmq.aio
 
-try:
-    Group = ExceptionGroup
-except NameError:
-    from exceptiongroup import ExceptionGroup as Group
-
 tenant = contextvars.ContextVar("tenant")
 
 
@@ -218,9 +213,9 @@ def test_any_other_exception_only_fails_its_job(drain, owner, box):
         "wrapper": Wrapper(),
         "panic": Panic(),
         "generator": GeneratorExit(),
-        "never": Group("tasks", [sealmq.NotNow(1), Group("inner", [sealmq.NeverAgain("invalid")])]),
-        "mixed": Group("tasks", [sealmq.NotNow(1), ValueError()]),
-        "later": Group("tasks", [sealmq.NotNow(0)]),
+        "never": ExceptionGroup("tasks", [sealmq.NotNow(1), ExceptionGroup("inner", [sealmq.NeverAgain("invalid")])]),
+        "mixed": ExceptionGroup("tasks", [sealmq.NotNow(1), ValueError()]),
+        "later": ExceptionGroup("tasks", [sealmq.NotNow(0)]),
     }
     owner.ensure_mailbox(box, failures=1)
     owner.send_batch(box, errors)

@@ -7,12 +7,12 @@ import shutil
 import socket
 import subprocess
 import sys
+import tomllib
 import zipfile
 from importlib import metadata
 from pathlib import Path
 
 import pytest
-import tomli
 from helpers import Program, eventually
 
 import sealmq
@@ -32,7 +32,7 @@ def test_the_tests_use_an_installed_wheel():
 
 
 def test_both_project_files_agree():
-    top, own = (tomli.loads((REPOSITORY / path / "pyproject.toml").read_text()) for path in ("", "client/python"))
+    top, own = (tomllib.loads((REPOSITORY / path / "pyproject.toml").read_text()) for path in ("", "client/python"))
     assert (top["project"], top["build-system"]) == (own["project"], own["build-system"])
 
 
