@@ -93,14 +93,14 @@ class Call(Generic[T]):
             return self.parse({**json.loads(content), "http_status": status})
         except SealMQError:
             raise
-        except (ValueError, KeyError, TypeError):
+        except ValueError, KeyError, TypeError:
             raise _make_foreign_error(status) from None
 
 
 def read_failure(status: int, content: bytes) -> SealMQError:
     try:
         return parse_problem(json.loads(content))
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return _make_foreign_error(status)
 
 

@@ -40,7 +40,7 @@ from ._upload import Stream, Upload
 from ._worker import StopEvent, Worker, await_workers, run_workers
 
 if TYPE_CHECKING:
-    from typing_extensions import Unpack
+    from typing import Unpack
 
 
 @list_options

@@ -11,7 +11,7 @@ class _Socket(Protocol):
     def fileno(self) -> int: ...
 
 
-_private: "weakref.WeakSet[_Socket]" = weakref.WeakSet()
+_private: weakref.WeakSet[_Socket] = weakref.WeakSet()
 
 
 def keep_from_forks(connection: _Socket) -> None:

@@ -12,7 +12,7 @@ from ._tracing import Tracer
 from ._transport import Transport
 
 if TYPE_CHECKING:
-    from typing_extensions import Unpack
+    from typing import Unpack
 
 
 @list_options

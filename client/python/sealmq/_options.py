@@ -15,7 +15,7 @@ from ._errors import make_argument_error
 from ._settings import DURATION_SETTINGS
 
 if TYPE_CHECKING:
-    from typing_extensions import Unpack
+    from typing import Unpack
 
 Duration: TypeAlias = timedelta | float
 """A length of time. A number means seconds."""

@@ -18,7 +18,7 @@ _OTHER_WAYS = (
 )
 
 
-def find_program(chosen: "str | os.PathLike[str] | None") -> str:
+def find_program(chosen: str | os.PathLike[str] | None) -> str:
     """Return the path of the chosen program, of the one in $SEALMQ_PROGRAM, or of the one in this package."""
     if sys.platform not in ("linux", "darwin"):
         raise make_config_error(

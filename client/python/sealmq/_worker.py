@@ -275,7 +275,7 @@ class Worker:
             for chunk in stream.answer.stream(None):
                 for event in splitter.feed(chunk):
                     self._follow_event(stream, event)
-        except (HTTPError, OSError, ValueError):
+        except HTTPError, OSError, ValueError:
             pass
         finally:
             for message in list(stream.running.values()):

@@ -24,7 +24,7 @@ from ._options import ConnectOptions
 from ._program import explain_start_failure, find_program
 
 if TYPE_CHECKING:
-    from typing_extensions import Unpack
+    from typing import Unpack
 
 __all__ = ["Cluster"]
 

@@ -41,7 +41,7 @@ from ._transport import Transport
 from ._worker import Worker, run_workers
 
 if TYPE_CHECKING:
-    from typing_extensions import Unpack
+    from typing import Unpack
 
 
 @list_options

@@ -114,7 +114,7 @@ class Transport:
     async def _read_all(self, call: Call[Any], answer: aiohttp.ClientResponse) -> bytes:
         try:
             return await answer.read()
-        except (aiohttp.ClientError, asyncio.TimeoutError) as error:
+        except (TimeoutError, aiohttp.ClientError) as error:
             raise self._explain(call, error) from error
 
     async def open_answer(self, call: Call[Any], limit: float | None) -> aiohttp.ClientResponse:
@@ -143,7 +143,7 @@ class Transport:
                 return await self._send(call, upload, limit)
         except (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError) as error:
             raise explain_unreachable(error) from error
-        except (aiohttp.ClientError, asyncio.TimeoutError) as error:
+        except (TimeoutError, aiohttp.ClientError) as error:
             raise self._explain(call, error) from error
 
     async def _send(self, call: Call[Any], upload: Upload | None, limit: float | None) -> aiohttp.ClientResponse:
@@ -221,7 +221,7 @@ class _WriteWatch:
         finally:
             is_cut = request.cancel()
         if is_cut:
-            raise asyncio.TimeoutError
+            raise TimeoutError
         return request.result()
 
 

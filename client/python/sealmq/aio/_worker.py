@@ -226,7 +226,7 @@ class Worker:
                         await self._send_heartbeat(stream)
                         stream.has_news.set()
                     self._follow_event(stream, event)
-        except (aiohttp.ClientError, json.JSONDecodeError):
+        except aiohttp.ClientError, json.JSONDecodeError:
             pass
         finally:
             stream.has_ended = True

@@ -38,5 +38,5 @@ def _explain_failure(text: str) -> ConfigError:
     try:
         fields = json.loads(text)  # With --output=json, an error is JSON too.
         return make_config_error(fields["message"], fields.get("hint", ""))
-    except (KeyError, TypeError, ValueError):
+    except KeyError, TypeError, ValueError:
         return make_config_error(text, "")

@@ -59,7 +59,7 @@ def decode_call(message: Contents) -> TaskCall:
                 enqueued_at=datetime.fromisoformat(fields["enqueued_at"]),
                 run_after=None if run_after is None else datetime.fromisoformat(run_after),
             )
-    except (KeyError, RecursionError, TypeError, ValueError):
+    except KeyError, RecursionError, TypeError, ValueError:
         pass  # Their texts can quote the body.
     raise NeverAgain("the message is not that of a Django task")
 

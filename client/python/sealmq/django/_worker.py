@@ -67,7 +67,7 @@ def prepare_mailbox(mq: Client, source: Source) -> None:
 def _try_mailbox(mq: Client, source: Source) -> None:
     try:
         ttl = mq.show_mailbox(source.mailbox).settings["ttl"]
-    except (NotFoundError, PermissionDeniedError):  # A service may inspect only the mailboxes that it has.
+    except NotFoundError, PermissionDeniedError:  # A service may inspect only the mailboxes that it has.
         # The default has turns only from feature level 8, and the cluster's upgrade may be unfinished.
         mq.ensure_mailbox(source.mailbox, retry_order="turns", ttl=source.ttl)
         return

@@ -24,7 +24,7 @@ from ._inbox import InboxOptions
 from ._outbox import OutboxOptions
 
 if TYPE_CHECKING:
-    from typing_extensions import Unpack
+    from typing import Unpack
 
 __all__ = ["InboxOptions", "OutboxOptions", "handle_once", "send"]
 

@@ -18,7 +18,7 @@ from ...postgres._drivers import AsyncDriver, find_driver
 from ...postgres._statements import Statement
 
 if TYPE_CHECKING:
-    from typing_extensions import Unpack
+    from typing import Unpack
 
 __all__ = ["handle_once", "send"]
 
