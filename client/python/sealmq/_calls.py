@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from functools import partial
-from typing import Any, Generic, TypeVar
+from typing import Any
 from urllib.parse import quote, urlencode
 
 from ._errors import BatchError, ConflictError, PublishError, SealMQError, make_argument_error, parse_problem
@@ -45,8 +45,6 @@ from ._options import (
 from ._settings import MailboxSettings
 from ._steps import StepCheck
 
-T = TypeVar("T")
-
 _log = logging.getLogger("sealmq")
 
 MAX_WAIT = 20.0
@@ -59,7 +57,7 @@ _MAX_BATCH_BYTES = 6 << 20
 
 
 @dataclass
-class Call(Generic[T]):
+class Call[T]:
     """A request, with the function that reads its answer."""
 
     method: str
@@ -126,21 +124,21 @@ def add_query(path: str, params: Mapping[str, object]) -> str:
     return f"{path}?{query}" if query else path
 
 
-def make_json_call(method: str, path: str, document: object, parse: Callable[[Document], T]) -> Call[T]:
+def make_json_call[T](method: str, path: str, document: object, parse: Callable[[Document], T]) -> Call[T]:
     body = json.dumps(document, separators=(",", ":")).encode()
     return Call(method, path, parse, {"Content-Type": "application/json"}, body)
 
 
-def _make_query(path: str, parse: Callable[[Document], T], wait: float = 0) -> Call[T]:
+def _make_query[T](path: str, parse: Callable[[Document], T], wait: float = 0) -> Call[T]:
     return Call("GET", path, parse, repeatable=True, harmless=True, wait=wait)
 
 
-def _repeat_safely(call: Call[T]) -> Call[T]:
+def _repeat_safely[T](call: Call[T]) -> Call[T]:
     call.repeatable = True
     return call
 
 
-def _make_send(path: str, body: bytes | None, options: Mapping[str, Any], parse: Callable[[Document], T]) -> Call[T]:
+def _make_send[T](path: str, body: bytes | None, options: Mapping[str, Any], parse: Callable[[Document], T]) -> Call[T]:
     return Call("POST", path, parse, encode_headers(options), body, repeatable=_is_keyed(options))
 
 
@@ -205,10 +203,7 @@ def _parse_published(step: StepCheck, d: Document) -> Published:
     raise error
 
 
-E = TypeVar("E", bound=SealMQError)
-
-
-def _sum_up(kind: type[E], failures: Sequence[SealMQError], what: str) -> E:
+def _sum_up[E: SealMQError](kind: type[E], failures: Sequence[SealMQError], what: str) -> E:
     """Return one error for the failures of a call that has succeeded in part, and so is not safe to repeat."""
     first = failures[0]
     unknown = any(failure.outcome == "unknown" for failure in failures)
@@ -323,7 +318,7 @@ def _raise_first_failure(d: Document) -> None:
             raise error
 
 
-def _split(items: list[T]) -> list[list[T]]:
+def _split[T](items: list[T]) -> list[list[T]]:
     return [items[start : start + MAX_LIST] for start in range(0, len(items), MAX_LIST)]
 
 

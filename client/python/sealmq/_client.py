@@ -7,7 +7,7 @@ import os
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from datetime import datetime
-from typing import TYPE_CHECKING, BinaryIO, NoReturn
+from typing import BinaryIO, NoReturn, Unpack
 
 from . import _calls, _jobs
 from ._admission import admitting_call
@@ -38,9 +38,6 @@ from ._tracing import make_tracer
 from ._transport import Transport
 from ._upload import Stream, Upload
 from ._worker import StopEvent, Worker, await_workers, run_workers
-
-if TYPE_CHECKING:
-    from typing import Unpack
 
 
 @list_options

@@ -107,12 +107,12 @@ class NeverAgain(Exception):
 
 def unwrap_verdict(error: BaseException) -> BaseException:
     """Return the NeverAgain or the longest NotNow of an exception group that has nothing else, as from a TaskGroup."""
-    if not hasattr(type(error), "subgroup"):  # Python 3.10 has groups only as a library.
+    if not isinstance(error, BaseExceptionGroup):
         return error
-    parts = [unwrap_verdict(part) for part in getattr(error, "exceptions", ())]
+    parts = [unwrap_verdict(part) for part in error.exceptions]
     finals = [part for part in parts if isinstance(part, NeverAgain)]
     delays = [part for part in parts if isinstance(part, NotNow)]
-    if not parts or len(finals) + len(delays) < len(parts):
+    if len(finals) + len(delays) < len(parts):
         return error
     return finals[0] if finals else max(delays, key=lambda part: part.seconds)
 

@@ -6,16 +6,14 @@ import inspect
 import re
 import sys
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from . import _options
-
-C = TypeVar("C", bound=Callable[..., object])
 
 _ENTRY = re.compile(r"^    (\w+):.*(?:\n        .*)*", re.MULTILINE)
 
 
-def list_options(subject: C) -> C:
+def list_options[C: Callable[..., object]](subject: C) -> C:
     """Append its options to the docstring of a function, or to those of a class's methods."""
     for function in filter(inspect.isfunction, vars(subject).values() if inspect.isclass(subject) else [subject]):
         for annotation in function.__annotations__.values():
@@ -25,7 +23,7 @@ def list_options(subject: C) -> C:
     return subject
 
 
-def describe_like(model: type) -> Callable[[C], C]:
+def describe_like[C: Callable[..., object]](model: type) -> Callable[[C], C]:
     """Give the methods of an asyncio class that have no docstring that of the blocking one."""
 
     def describe(subject: C) -> C:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import Unpack
 
 from . import _calls
 from ._help import list_options
@@ -10,9 +10,6 @@ from ._models import Delivery, Document, Sent
 from ._options import Body, Duration, ReplyOptions
 from ._tracing import Tracer
 from ._transport import Transport
-
-if TYPE_CHECKING:
-    from typing import Unpack
 
 
 @list_options

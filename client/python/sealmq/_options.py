@@ -8,14 +8,11 @@ from collections.abc import Callable, Mapping
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from datetime import datetime, timedelta
 from enum import Enum
-from typing import TYPE_CHECKING, Any, Literal, Protocol, TypeAlias, TypedDict
+from typing import Any, Literal, Protocol, TypeAlias, TypedDict, Unpack
 from urllib.parse import quote
 
 from ._errors import make_argument_error
 from ._settings import DURATION_SETTINGS
-
-if TYPE_CHECKING:
-    from typing import Unpack
 
 Duration: TypeAlias = timedelta | float
 """A length of time. A number means seconds."""

@@ -7,7 +7,7 @@ import math
 import os
 import socket
 import time
-from typing import Any, BinaryIO, TypeVar
+from typing import Any, BinaryIO
 from urllib.parse import urlsplit
 
 import urllib3
@@ -19,8 +19,6 @@ from ._clock import read_clock
 from ._endpoint import REPEAT_AFTER, REUSE_WITHIN, Endpoint, explain_broken, explain_unreachable, keep_doubt, may_repeat
 from ._errors import SealMQError, make_closed_error
 from ._upload import Upload
-
-T = TypeVar("T")
 
 _IDLE_CONNECTIONS = 1024
 _IDLE_CHILD_CONNECTIONS = 64
@@ -100,7 +98,7 @@ class Transport:
             self.endpoint.url, maxsize=_IDLE_CONNECTIONS, socket_options=keep_alive, **trust
         )
 
-    def perform(self, call: Call[T], upload: Upload | None = None) -> T:
+    def perform[T](self, call: Call[T], upload: Upload | None = None) -> T:
         """Make a request, and return its result. If the connection breaks, repeat it once where that is safe."""
         try:
             answer = self._request(call, upload, preload=True)

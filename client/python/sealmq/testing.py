@@ -15,16 +15,13 @@ import tempfile
 import weakref
 from collections.abc import Iterable
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import Unpack
 
 from ._client import Client
 from ._errors import make_config_error
 from ._help import list_options
 from ._options import ConnectOptions
 from ._program import explain_start_failure, find_program
-
-if TYPE_CHECKING:
-    from typing import Unpack
 
 __all__ = ["Cluster"]
 

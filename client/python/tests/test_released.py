@@ -130,6 +130,6 @@ def name_kind(function: Callable[..., object]) -> str:
 
 
 def find_options(function: Callable[..., object], annotation: str) -> object:
-    """Return the TypedDict in an annotation such as Unpack[SendOptions]. Only type checkers import Unpack."""
+    """Return the TypedDict in an annotation such as Unpack[SendOptions]."""
     name = annotation.removeprefix("Unpack[").removesuffix("]")
     return getattr(sys.modules[function.__module__], name)

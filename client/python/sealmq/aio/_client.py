@@ -7,7 +7,7 @@ import inspect
 import os
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Iterable, Mapping
 from datetime import datetime
-from typing import TYPE_CHECKING, NoReturn
+from typing import NoReturn, Unpack
 
 from .. import _calls, _client, _jobs
 from .._admission import admitting_call
@@ -39,9 +39,6 @@ from ._message import Message
 from ._shield import shield_from_anyio
 from ._transport import Transport
 from ._worker import Worker, run_workers
-
-if TYPE_CHECKING:
-    from typing import Unpack
 
 
 @list_options

@@ -9,7 +9,7 @@ import ssl
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import Any
 
 import aiohttp
 from yarl import URL
@@ -26,8 +26,6 @@ from .._endpoint import (
 )
 from .._errors import SealMQError, UnavailableError, make_closed_error
 from .._upload import Upload
-
-T = TypeVar("T")
 
 _CHUNK_BYTES = 256 << 10
 _CALLS_AT_ONCE = 128
@@ -72,7 +70,7 @@ class Transport:
         ca_file = self.endpoint.ca_file
         return aiohttp.TCPConnector(limit=0, ssl=ssl.create_default_context(cafile=ca_file) if ca_file else True)
 
-    async def perform(self, call: Call[T], upload: Upload | None = None) -> T:
+    async def perform[T](self, call: Call[T], upload: Upload | None = None) -> T:
         """Make a request, and return its result. If the connection breaks, repeat it once where that is safe."""
         try:
             status, content = await self._exchange(call, upload)
@@ -104,7 +102,7 @@ class Transport:
         limit = self.endpoint.timeout if call.timeout is None else call.timeout
         while True:
             successes = self._successes
-            with suppress(asyncio.TimeoutError):
+            with suppress(TimeoutError):
                 await asyncio.wait_for(places.acquire(), limit if places.locked() else None)
                 return places
             if successes == self._successes or call.timeout is not None:
@@ -173,7 +171,7 @@ class Transport:
     def _explain(self, call: Call[Any], error: Exception) -> SealMQError:
         if self._closed:
             return keep_doubt(call, make_closed_error())
-        return explain_broken(call, isinstance(error, asyncio.TimeoutError))
+        return explain_broken(call, isinstance(error, TimeoutError))
 
     async def close(self) -> None:
         self._closed = True
@@ -190,7 +188,7 @@ class Transport:
                 await session.close()
 
 
-async def _call_in_own_thread(function: Callable[[], T]) -> T:
+async def _call_in_own_thread[T](function: Callable[[], T]) -> T:
     """Like `asyncio.to_thread`, whose pool may be full of the application's calls that hang."""
     pool = ThreadPoolExecutor(1, "sealmq-child")
     try:

@@ -204,7 +204,7 @@ class Worker:
                     raise
                 failures = 0 if read_clock() - began > 10 else failures
                 _jobs.report_interruption(error, failures)
-                with suppress(asyncio.TimeoutError):
+                with suppress(TimeoutError):
                     await asyncio.wait_for(self.stopping.wait(), _jobs.choose_pause(failures))
                 failures += 1
         if self._tasks:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 import uuid
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from django.apps import apps
 from django.core import checks
@@ -22,13 +22,12 @@ from ._task_message import choose_priority, encode_call, find_task
 
 __all__ = ["Backend", "once"]
 
-_Function = TypeVar("_Function", bound=Callable[..., Any])
 
 _MAX_DELAY_SHARE = 0.75
 """The TTL counts from the send, so the rest of it is the time in which the task can run."""
 
 
-def once(function: _Function) -> _Function:
+def once[Function: Callable[..., Any]](function: Function) -> Function:
     """Run a task in the transaction that records it in the inbox. Put this below `@task`.
 
     Its changes to the database, and the tasks that it enqueues, then take effect exactly once.

@@ -13,7 +13,7 @@ its conditions.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
+from typing import Any, Unpack
 
 from .._help import list_options
 from .._models import Contents
@@ -22,9 +22,6 @@ from . import _inbox, _outbox
 from ._drivers import Driver, find_driver
 from ._inbox import InboxOptions
 from ._outbox import OutboxOptions
-
-if TYPE_CHECKING:
-    from typing import Unpack
 
 __all__ = ["InboxOptions", "OutboxOptions", "handle_once", "send"]
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Awaitable, Callable, Coroutine
-from typing import TYPE_CHECKING, Any
+from typing import Any, Unpack
 
 from ..._help import list_options
 from ..._models import Contents
@@ -16,9 +16,6 @@ from ..._options import Body
 from ...postgres import InboxOptions, OutboxOptions, _inbox, _outbox
 from ...postgres._drivers import AsyncDriver, find_driver
 from ...postgres._statements import Statement
-
-if TYPE_CHECKING:
-    from typing import Unpack
 
 __all__ = ["handle_once", "send"]
 
