@@ -40,7 +40,7 @@ def test_a_wheel_for_another_platform(tmp_path):
     variables = {"SEALMQ_WHEEL_PLATFORM": "darwin/arm64", "SEALMQ_WHEEL_PROGRAM": shutil.which("true")}
     command = [sys.executable, "-m", "hatchling", "build", "--target=wheel", f"--directory={tmp_path}"]
     subprocess.run(command, cwd=REPOSITORY / "client/python", env=os.environ | variables, check=True)
-    with zipfile.ZipFile(tmp_path / f"sealmq-{sealmq.__version__}-py3-none-macosx_12_0_arm64.whl") as wheel:
+    with zipfile.ZipFile(tmp_path / f"sealmq-{sealmq.__version__}-py3-none-macosx_13_0_arm64.whl") as wheel:
         assert wheel.getinfo("sealmq/bin/sealmq").external_attr >> 16 & 0o111
         assert all(name.startswith("sealmq") for name in wheel.namelist())
 
