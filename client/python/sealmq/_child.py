@@ -138,7 +138,7 @@ class _Home:
         self._held = held
         self._close_pipe = weakref.finalize(self, _close_pipe_ends, self._inode, self.lifeline, held)
         # Other exit handlers may still send.
-        self._close_pipe.atexit = False  # type: ignore[misc]
+        self._close_pipe.atexit = False
 
     def is_usable(self) -> bool:
         """Report false in a fork that has changed its user or closed its files, and if the directory was removed."""
