@@ -93,10 +93,12 @@ def test_the_tutorial_after_an_install_from_git(terminal):
     install, dev = list_blocks("sh")[:2]
     url = re.search(r"git\+\S+", install)[0]
     offline = f"--no-index --no-build-isolation git+file://{shlex.quote(str(REPOSITORY))}"
-    install = install.replace(url, offline).replace("venv .venv", "venv --system-site-packages --without-pip .venv")
+    install = install.replace(url, offline).replace("venv .venv", "venv --without-pip .venv")
     path = f"{terminal.environment['PATH']}:{os.environ['PATH']}"
     script = install.replace("pip install", "python -m pip install")
-    subprocess.run(["sh", "-ec", script], cwd=terminal.directory, env=os.environ | {"PATH": path}, check=True)
+    terminal.environment["PYTHONPATH"] = libraries = str(Path(pytest.__file__).parents[1])  # The package is not there.
+    variables = os.environ | {"PATH": path, "PYTHONPATH": libraries}
+    subprocess.run(["sh", "-ec", script], cwd=terminal.directory, env=variables, check=True)
 
     terminal.environment["PATH"] = str(terminal.directory / ".venv/bin")
     terminal.start(dev.strip() + " --port 0").read()
