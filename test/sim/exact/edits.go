@@ -8,14 +8,21 @@ import (
 
 // knownGo is the Go release that the edits were written for. To support another one, read the edited functions again,
 // and run `make sim-exact`.
-const knownGo = "go1.26"
+const knownGo = "go1.27"
 
-//go:embed runtime.go.txt
-var addition string
+var (
+	//go:embed runtime.go.txt
+	runtimeAddition string
+	//go:embed maps.go.txt
+	mapsAddition string
+)
+
+// hashFile has the hash functions for CPUs without AES.
+const hashFile = "internal/runtime/maps/runtime_hash64.go"
 
 // edits make the run of a synctest bubble a function of the program alone. Paths are relative to GOROOT/src.
 var edits = []overlay.Edit{
-	{File: "runtime/exact.go", New: addition},
+	{File: "runtime/exact.go", New: runtimeAddition},
 
 	// There is one processor, on every machine.
 	before("runtime/proc.go", "if procresize(procs) != nil {",
@@ -53,12 +60,12 @@ var edits = []overlay.Edit{
 		New: "var firstUse atomic.Bool\n\n//go:linkname exactRand runtime.rand\nfunc exactRand() uint64"},
 
 	// The order of a map depends neither on the CPU's instructions, nor on addresses, nor on the thread that made it.
-	after("runtime/alg.go", "func alginit() {", "exact.heap = mheap_.arenaHints.addr"),
-	after("runtime/alg.go", "func initAlgAES() {",
-		"for i := range hashkey { hashkey[i] = uintptr(bootstrapRand()) }; if true { return }"),
-	after("runtime/hash64.go", "func memhash64Fallback(p unsafe.Pointer, seed uintptr) uintptr {",
-		"if exactIsAddress(uint64(r8(p))) { return seed }"),
-	after("runtime/hash64.go", "func memhashFallback(p unsafe.Pointer, seed, s uintptr) uintptr {",
+	{File: "internal/runtime/maps/exact.go", New: mapsAddition},
+	before("runtime/proc.go", "maps.AlgInit()", "maps.ExactHeap = mheap_.arenaHints.addr"),
+	before("internal/runtime/maps/runtime_alg.go", "// Install AES hash algorithms", "if true { return }"),
+	after(hashFile, "func memHash64Fallback(k uint64, seed uintptr) uintptr {",
+		"if exactIsAddress(k) { return seed }"),
+	after(hashFile, "func memHashFallback(p unsafe.Pointer, seed, s uintptr) uintptr {",
 		"for i := uintptr(8); i <= s; i += 8 { if exactIsAddress(uint64(r8(add(p, i-8)))) { return seed } }"),
 	after("runtime/rand.go", "func maps_rand() uint64 {", "if getg().bubble == nil { return 1 }"),
 
