@@ -200,7 +200,7 @@ var Settings = []Setting{
 			{Word: "oldest", Const: "RetryOrderOldest", Doc: "a message that comes back goes before newer ones"},
 			{Word: "turns", Const: "RetryOrderTurns", Doc: "messages that keep coming back take turns with the others"},
 		},
-		Help:    "Whether messages that keep coming back go first, or take turns with the others.",
+		Help: "Whether messages that keep coming back go first, or take turns with the others.",
 		Details: "With turns, they get one delivery in eleven while others are ready. With oldest, they can starve " +
 			"the others.",
 	},
