@@ -123,7 +123,8 @@ test('an operator starts a backup, and changes access', async () => {
   await go('/backups')
   await press(page, 'Start a backup')
   await shows(page, 'sealmq --as admin backup create')
-  await refreshUntil(page, () => has(page, '#backups', 'Backup 1'))
+  // The first backup is that of "backup init".
+  await refreshUntil(page, async () => /Backup [2-9]/.test(await page.locator('#backups').innerText()))
 
   await go('/access')
   await page.getByLabel(/^Service/).fill('reports')
