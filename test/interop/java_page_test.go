@@ -22,8 +22,8 @@ func TestJVMPageWithOldestVersions(t *testing.T) {
 	if oldest == nil || len(pinned) != 2 {
 		t.Fatalf("the page names the oldest versions %q, and its project has %q", oldest, pinned)
 	}
-	followJavaPage(t, strings.NewReplacer(
-		pinned[0][1], oldest[2], pinned[1][1], oldest[1], "tools.jackson", "com.fasterxml.jackson"))
+	followJavaPage(t, strings.NewReplacer(pinned[0][1], oldest[2], pinned[1][1], oldest[1],
+		"<java.version>25", "<java.version>21", "tools.jackson", "com.fasterxml.jackson"))
 }
 
 func TestJVMPageWithStandardQueue(t *testing.T) {

@@ -15,11 +15,8 @@ import software.amazon.awssdk.services.sqs.SqsAsyncClient;
 import software.amazon.awssdk.services.sqs.batchmanager.SqsAsyncBatchManager;
 
 /** Sends its further arguments to the queue in the first through the batch manager. Only the SDK retries. */
-public final class BatchSender implements ExecutionInterceptor {
-    private BatchSender() {
-    }
-
-    public static void main(String[] args) {
+final class BatchSender implements ExecutionInterceptor {
+    void main(String[] args) {
         try (SqsAsyncClient sqs = connect(); SqsAsyncBatchManager batches = sqs.batchManager()) {
             String url = sqs.getQueueUrl(request -> request.queueName(args[0])).join().queueUrl();
             CompletableFuture.allOf(Arrays.stream(args).skip(1)
@@ -29,13 +26,13 @@ public final class BatchSender implements ExecutionInterceptor {
         System.exit(0); // An idle thread of the SDK would keep the process for another minute.
     }
 
-    private static SqsAsyncClient connect() {
+    private SqsAsyncClient connect() {
         return SqsAsyncClient.builder()
                 .endpointOverride(URI.create(System.getenv("AWS_ENDPOINT_URL_SQS")))
                 .region(Region.of("sealmq"))
                 .credentialsProvider(StaticCredentialsProvider.create(AwsBasicCredentials.create("unused", "unused")))
                 .overrideConfiguration(client -> client
-                        .addExecutionInterceptor(new BatchSender())
+                        .addExecutionInterceptor(this)
                         .apiCallTimeout(Duration.ofMinutes(5))
                         // A busy machine may need longer to lift the limit than the default attempts last.
                         .retryStrategy(retries -> retries.maxAttempts(30)))

@@ -15,11 +15,8 @@ import software.amazon.awssdk.regions.Region;
 import software.amazon.awssdk.services.sqs.SqsClient;
 
 /** With the arguments QUEUE REPLY-QUEUE, makes a request and prints the reply. With QUEUE, answers one request. */
-public final class JmsPeer {
-    private JmsPeer() {
-    }
-
-    public static void main(String[] args) throws JMSException {
+final class JmsPeer {
+    void main(String[] args) throws JMSException {
         SqsClient sqs = SqsClient.builder()
                 .endpointOverride(URI.create(System.getenv("AWS_ENDPOINT_URL_SQS")))
                 .region(Region.of("sealmq"))
