@@ -17,12 +17,8 @@ from ._settings import SETTING_BY_OLD_NAME
 Document: TypeAlias = dict[str, Any]
 
 
-def parse_time(text: str) -> datetime:
-    return datetime.fromisoformat(text.replace("Z", "+00:00"))
-
-
 def _parse_optional_time(text: str | None) -> datetime | None:
-    return parse_time(text) if text else None
+    return datetime.fromisoformat(text) if text else None
 
 
 @dataclass(frozen=True)
@@ -131,7 +127,7 @@ class Restore:
     def _parse(cls, d: Document) -> Restore | None:
         if not d["restored_at"]:
             return None
-        at, point = parse_time(d["restored_at"]), _parse_optional_time(d["recovery_point"])
+        at, point = datetime.fromisoformat(d["restored_at"]), _parse_optional_time(d["recovery_point"])
         return cls(int(d["incarnation"]), at, point, d["exact"], int(d["from"]) if "from" in d else None)
 
 

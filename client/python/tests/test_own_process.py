@@ -144,6 +144,26 @@ def test_all_descendants_end_and_no_other_process(start, programs, owner, box):
     assert list_states(owner, box)[0][1] == 1
 
 
+def test_a_pool_with_the_default_start_method_ends(start, owner, box):
+    """On Linux, its processes are children of a fork server, which is older than the worker here."""
+    owner.send(box, b"")
+    program = start(
+        """
+        from concurrent.futures import ProcessPoolExecutor
+        def handle(m):
+            pool.submit(time.sleep, 600).result()
+        if __name__ == "__main__":
+            pool = ProcessPoolExecutor(1)
+            say(pool.submit(os.getpid).result())
+            work(time_limit=1, grace=0)
+        """
+    )
+    pid = int(program.read())
+    assert program.wait(PATIENCE) == 1
+    eventually(lambda: not is_running(pid))
+    assert [m.last_error for m in owner.peek(box)] == ["timeout: the job exceeded its time limit of 1s"]
+
+
 def test_the_first_process_of_a_container_gets_its_verdict_out(programs, owner, box):
     unshare = ["unshare", "--user", "--map-root-user", "--pid", "--fork", "--kill-child"]
     if not shutil.which("unshare") or subprocess.run([*unshare, "--mount-proc", "true"]).returncode:
