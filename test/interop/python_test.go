@@ -12,15 +12,13 @@ func TestPythonStandardLibrary(t *testing.T) {
 	runPythonTests(t, "urllib", "python/test_urllib.py")
 }
 
-// The npm package of OpenAPI Generator contains the program only up to this version. Later ones download it.
 func TestGeneratedClient(t *testing.T) {
 	t.Parallel()
 	needProgram(t, "java")
 	dir := t.TempDir()
-	start(t, command(nil, "java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC",
-		"-DmodelDocs=false", "-DmodelTests=false", "-DapiDocs=false", "-DapiTests=false",
-		"-jar", "node/node_modules/@openapitools/openapi-generator-cli/bin/openapi-generator.jar",
-		"generate", "-g", "python", "-i", repository+"/docs/reference/openapi.json", "-o", dir)).wait(t)
+	start(t, command(nil, "env", "JAVA_TOOL_OPTIONS=-XX:TieredStopAtLevel=1 -XX:+UseSerialGC", "openapi-generator-cli",
+		"generate", "--additional-properties=generateSourceCodeOnly=true",
+		"-g", "python", "-i", repository+"/docs/reference/openapi.json", "-o", dir)).wait(t)
 	startService(t, "generated").run(t, "env", "PYTHONPATH="+dir, "python3", "-B", "python/test_generated.py").wait(t)
 }
 

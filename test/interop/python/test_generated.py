@@ -33,7 +33,7 @@ class GeneratedClient(unittest.TestCase):
         for body in b"first", b"second":
             api.publish(f"{NAME}.news.*", body=body, sealmq_owner=NAME)
         [m] = api.peek(news, after=api.peek(news, max=1).next).items
-        self.assertEqual(api.peek_body(news, m.seq, _preload_content=False).data, b"second")
+        self.assertEqual(api.peek_body(news, m.seq), b"second")
 
 
 if __name__ == "__main__":
