@@ -49,8 +49,7 @@ def run_command(directory: str, *arguments: str) -> None:
 def start_cluster(port: int) -> Iterator[str]:
     """Yield the directory that has billing.creds and shop.creds."""
     with tempfile.TemporaryDirectory() as directory, contextlib.ExitStack() as nodes:
-        # Node.js 20 needs --classical-clients. That flag changes only the handshake.
-        run_command(directory, "init", "--out=cluster", "--classical-clients", f"--port={port}")
+        run_command(directory, "init", "--out=cluster", f"--port={port}")
         for name in ("n1", "n2", "n3"):
             command = [PROGRAM, "server", f"--config=cluster/nodes/{name}/config.toml"]
             quiet = subprocess.DEVNULL
