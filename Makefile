@@ -171,6 +171,8 @@ test-full: ## all tests that need only Go, with more seeds; SHORT=-short for CI'
 	$(TEST) -count=1 $(if $(RUN),-run '$(RUN)') $(SHORT) $(if $(SHORT),$(filter-out $(if $(RUN),,$(MOSTLY_RACED)),$(FULL)),$(PLAIN))
 	$(if $(RUN),,$(if $(SHORT),$(TEST) -count=1 -short -run "^($$($(SKIPPED_BY_RACE)))$$" $(sort $(dir $(MOSTLY_RACED_FILES)))))
 
+# The packages that RACE exempts would allocate unseen by the detector, which then reports races on reused memory.
+test-race: export GOEXPERIMENT = nosizespecializedmalloc
 test-race: export CGO_ENABLED = 1
 test-race: ## concurrent code under the race detector; needs a C compiler; SHORT=-short for CI's share
 	$(TEST) -count=1 -p 2 -parallel 4 $(RACE) $(SHORT) $(filter-out $(RANDOM:/...=),$(RACED))
