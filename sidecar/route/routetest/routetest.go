@@ -146,6 +146,10 @@ func checkRequest(in *openapi3filter.RequestValidationInput) (err error) {
 		AuthenticationFunc: openapi3filter.NoopAuthenticationFunc, SkipSettingDefaults: true,
 		ExcludeRequestBody: wanted == nil || wanted.Value.Content["application/json"] == nil || r.GetBody == nil,
 	}
+	if r.ContentLength == 0 { // An empty body counts as omitted, whatever its type.
+		r.Header = r.Header.Clone()
+		r.Header.Del("Content-Type")
+	}
 	if r.Body = http.NoBody; !in.Options.ExcludeRequestBody {
 		if r.Body, err = r.GetBody(); err != nil {
 			return err
