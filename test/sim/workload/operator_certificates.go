@@ -53,6 +53,10 @@ func (t *turn) renew(ca string, names ...string) bool {
 			return err
 		}
 		for _, f := range report.Failed {
+			// The operator signs no key after a rekey, so that clients must follow the lineage.
+			if errors.As(f.Err, new(*renewal.ReplacedError)) && t.operator.rekeys[f.Name] > 0 {
+				continue
+			}
 			err = errors.Join(err, fmt.Errorf("%s: %w", f.Name, f.Err))
 		}
 		return err
