@@ -43,24 +43,44 @@ func (t *turn) renewal(caDir string) *renewal.Renewal {
 }
 
 // renew repeats "sealmq renew" until no certificate fails. Without names, it renews those that are due.
-func (t *turn) renew(ca string, names ...string) bool {
-	if ca == tree.CADir(t.world.Dir) {
+func (t *turn) renew(caDir string, names ...string) bool {
+	if caDir == tree.CADir(t.world.Dir) {
 		t.operator.localRenewals++
 	}
 	return t.repeat("renewing certificates", func(ctx context.Context) error {
-		report, err := t.renewal(ca).Run(ctx, names)
+		report, err := t.renewal(caDir).Run(ctx, names)
 		if err != nil {
 			return err
 		}
 		for _, f := range report.Failed {
-			// The operator signs no key after a rekey, so that clients must follow the lineage.
-			if errors.As(f.Err, new(*renewal.ReplacedError)) && t.operator.rekeys[f.Name] > 0 {
-				continue
+			if replaced, ok := errors.AsType[*renewal.ReplacedError](f.Err); ok && t.operator.rekeys[f.Name] > 0 {
+				f.Err = t.signSuccessorIfDue(ctx, caDir, replaced)
 			}
-			err = errors.Join(err, fmt.Errorf("%s: %w", f.Name, f.Err))
+			if f.Err != nil {
+				err = errors.Join(err, fmt.Errorf("%s: %w", f.Name, f.Err))
+			}
 		}
 		return err
 	})
+}
+
+// signSuccessorIfDue is "sealmq org sign" for a rekeyed service. The operator leaves that until the former key's name
+// is due, so that clients must follow the lineage meanwhile.
+func (t *turn) signSuccessorIfDue(ctx context.Context, caDir string, replaced *renewal.ReplacedError) error {
+	if !replaced.Signed.Due(time.Now()) {
+		return nil
+	}
+	services := slices.Concat(t.senders, t.owners)
+	s := services[slices.IndexFunc(services, func(s *service) bool { return s.name == replaced.Signed.Subject })]
+	signer, err := ca.OpenOrganisation(caDir)
+	if err != nil {
+		return err
+	}
+	signed, err := signer.SignName(s.name, t.readIdentityKey(s), 0)
+	if err != nil {
+		return err
+	}
+	return t.admin().PutStatements(ctx, ca.Encode(signed))
 }
 
 // renewByName renews the certificates of a node and a service before they are due.

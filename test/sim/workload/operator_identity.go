@@ -25,10 +25,12 @@ var (
 )
 
 // fingerprint returns the fingerprint of the key in a service's directory.
-func (t *turn) fingerprint(s *service) string {
+func (t *turn) fingerprint(s *service) string { return envelope.Fingerprint(t.readIdentityKey(s)) }
+
+func (t *turn) readIdentityKey(s *service) [32]byte {
 	_, key, _, err := client.PublicIdentity(filepath.Join(s.identity.Dir, "identity.key"))
 	t.must("reading the identity of "+s.name, err)
-	return envelope.Fingerprint(key)
+	return key
 }
 
 // rekeyOwner rekeys the owner of mailboxes in which messages with a long TTL wait.
