@@ -3,13 +3,14 @@ package backup
 import (
 	"strings"
 	"testing"
-
-	"filippo.io/age"
 )
+
+// classicKey is an X25519 key, as older versions of age-keygen make them.
+const classicKey = "AGE-SECRET-KEY-1GFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPQ4EGAEX"
 
 func TestRefusedKeysAreNamed(t *testing.T) {
 	_, hybrid, _ := NewKey()
-	classic := must(age.GenerateX25519Identity()).Recipient().String()
+	classic := must(ParseKey(classicKey)).text
 	for key, want := range map[string]string{
 		"age1yubikey1qwt50d05nh5vutpdzmlg5wn80xq5negm4uj9ghv0snvdd3yysf5yw3rhl3t": "age plugin",
 		"age1tagpq1qqqq": "age plugin", "AGE-PLUGIN-YUBIKEY-1QQQQ": "age plugin",
@@ -26,5 +27,19 @@ func TestRefusedKeysAreNamed(t *testing.T) {
 	err := CheckRecipients([]string{hybrid, classic})
 	if err == nil || !strings.Contains(err.Error(), "age-keygen -pq") {
 		t.Errorf("a classic key beside a post-quantum one: %v", err)
+	}
+}
+
+func TestClassicKeyOpensWhatItsRecipientHasWrapped(t *testing.T) {
+	key := must(ParseKey(classicKey))
+	roots, _, err := parseRecipients([]string{key.text, "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if opened := must(key.Unwrap(must(roots[0].Wrap([]byte("secret"), nil)), nil)); string(opened) != "secret" {
+		t.Errorf("it opens %q", opened)
+	}
+	if CheckRecipients([]string{key.text, "# A comment would change the fingerprint.\n" + key.text}) == nil {
+		t.Error("a recipient can have several lines")
 	}
 }

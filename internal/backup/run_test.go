@@ -149,7 +149,7 @@ func TestRecipients(t *testing.T) {
 	}
 	file, hybrid, _ := NewKey()
 	a, private := s.o.Recipients[0], strings.Split(string(file), "\n")[1]
-	for _, bad := range [][]string{nil, {a}, {a, a}, {a, hybrid}, {a, "age1"}, {hybrid, private}} {
+	for _, bad := range [][]string{nil, {a}, {a, a}, {a, "age1"}, {hybrid, private}} {
 		if err := CheckRecipients(bad); err == nil || strings.Contains(err.Error(), private) {
 			t.Errorf("%.20q: %v", bad, err)
 		}

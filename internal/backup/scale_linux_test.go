@@ -43,7 +43,7 @@ const olderBytes = 500_000
 
 func newAgedBucket(b *testing.B, backups, files int) *agedBucket {
 	s := newSite(b)
-	key := must(age.GenerateX25519Identity())
+	key := must(age.GenerateHybridIdentity())
 	s.o.Recipients[0] = key.Recipient().String()
 	s.o.After = uint64(backups)
 	s.backUp()

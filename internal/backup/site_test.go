@@ -141,7 +141,7 @@ func (s *site) prefix() string { return prefixOf(s.o.Cluster, SignerOf(s.o.Secre
 func (s *site) newRecipients() {
 	s.keys, s.o.Recipients = nil, nil
 	for range 2 {
-		key := must(ParseKey(must(age.GenerateX25519Identity()).String()))
+		key := must(ParseKey(must(age.GenerateHybridIdentity()).String()))
 		s.keys, s.o.Recipients = append(s.keys, key), append(s.o.Recipients, key.text)
 	}
 }

@@ -13,7 +13,11 @@ import (
 func TestPreviousReleaseUsesBackupsWithAllowLists(t *testing.T) {
 	released := buildPrevious(t)
 	dir, present := filepath.Join(t.TempDir(), "cluster"), buildWithClock(t, "../..")
-	initialize(t, present, dir, 2)
+	initialize(t, released, dir, 2)
+	older := openCluster(t, released, dir)
+	older.start() // The cluster gets the level of that release, which restores no higher one.
+	older.command("status")
+	older.Close()
 	c := openCluster(t, present, dir)
 	var lists []string
 	for i, n := range c.Nodes {
@@ -30,7 +34,6 @@ func TestPreviousReleaseUsesBackupsWithAllowLists(t *testing.T) {
 	c.commands("backup create", "backup create", "backup create")
 	c.Close()
 
-	older := openCluster(t, released, dir)
 	use := func(v vault) {
 		t.Helper()
 		source := fmt.Sprintf(" --from %s/backups --signer %s", v.dir, v.signer)

@@ -63,6 +63,12 @@ func TestReleasedData(t *testing.T) {
 				}
 				c.migrateWithStoredMail()
 				for i, is := range c.ask(commands) {
+					if finished && strings.Contains(is.command, "recv billing.dead") {
+						// These have had different numbers of attempts, so they take turns from level 8.
+						slices.SortFunc(is.documents, func(a, b any) int {
+							return strings.Compare(field(a, "seq"), field(b, "seq"))
+						})
+					}
 					if !includes(is.documents, released[i].documents) {
 						t.Errorf("upgrade finished: %v\nsealmq %s\nanswers  %s\nreleased %s", finished, is.command, is,
 							released[i])
