@@ -183,27 +183,32 @@ func (d *Database) runTransaction(parent context.Context, work func(transaction)
 	return err
 }
 
-// A snapshotRead is a list of queries that see one state of the database.
-type snapshotRead struct {
-	batch  pgx.Batch
+// A batch is a list of statements that run in one transaction and one round trip.
+type batch struct {
+	pgx.Batch
 	schema string
 }
 
-func (r *snapshotRead) queue(sql string, args ...any) *pgx.QueuedQuery {
-	return r.batch.Queue(qualify(sql, r.schema), args...)
+func (b *batch) queue(sql string, args ...any) *pgx.QueuedQuery {
+	return b.Queue(qualify(sql, b.schema), args...)
 }
 
-// readSnapshot runs the queries that prepare has queued, in one round trip.
-func (d *Database) readSnapshot(ctx context.Context, prepare func(*snapshotRead)) error {
+// readSnapshot runs the queries that prepare has queued on one state of the database.
+func (d *Database) readSnapshot(ctx context.Context, prepare func(*batch)) error {
+	return d.runBatch(ctx, "REPEATABLE READ READ ONLY", prepare)
+}
+
+// runBatch runs the statements that prepare has queued. mode is an isolation level, and what may follow it in BEGIN.
+func (d *Database) runBatch(ctx context.Context, mode string, prepare func(*batch)) error {
 	ctx, stop := context.WithTimeout(ctx, d.timeout)
 	defer stop()
 	err := d.useConnection(ctx, func(conn *pgxpool.Conn) error {
-		r := &snapshotRead{schema: d.schema}
-		r.queue("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY")
-		r.queue(transactionSettings)
-		prepare(r)
-		r.queue("COMMIT")
-		return conn.SendBatch(ctx, &r.batch).Close()
+		b := &batch{schema: d.schema}
+		b.queue("BEGIN ISOLATION LEVEL " + mode)
+		b.queue(transactionSettings)
+		prepare(b)
+		b.queue("COMMIT")
+		return conn.SendBatch(ctx, &b.Batch).Close()
 	})
 	return d.explainError(ctx, err)
 }

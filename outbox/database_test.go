@@ -79,8 +79,8 @@ func TestPrintedSQLCreatesTheSameOutbox(t *testing.T) {
 		t.Error("a migration tool would take a character of the SQL for a parameter")
 	}
 	pgtest.Query(t, url, sql)
-	if created, err := openDatabase(t, url).Init(t.Context(), Roles{}); created || err != nil {
-		t.Errorf("after the printed SQL: %t, %v", created, err)
+	if done, err := openDatabase(t, url).Init(t.Context(), Roles{}); done != (Installed{}) || err != nil {
+		t.Errorf("after the printed SQL: %+v, %v", done, err)
 	}
 }
 
@@ -89,14 +89,14 @@ func TestUnfitDatabaseStopsTheRelayWithItsCause(t *testing.T) {
 	server := postgres.Server(t)
 	newer, emptied, readOnly, good := newTables(t, server), newTables(t, server), newTables(t, server),
 		newTables(t, server)
-	newer.exec(`UPDATE {schema}.outbox_state SET version = 2`)
+	newer.exec(`UPDATE {schema}.outbox_state SET version = 3`)
 	emptied.exec(`TRUNCATE {schema}.outbox_state`)
 	readOnly.exec(`ALTER DATABASE ` + pgtest.Query(t, readOnly.url, "SELECT current_database()") +
 		` SET default_transaction_read_only = on`)
 	stranger := good.loginAs("stranger")
 	wrongPassword := strings.Replace(stranger, "secret-word", "secret-wrong", 1)
 	for url, cause := range map[string]string{
-		server.CreateDatabase(t): "lacks a table", newer.url: "version 2", emptied.url: "lost its row",
+		server.CreateDatabase(t): "lacks a table", newer.url: "version 3", emptied.url: "lost its row",
 		readOnly.url: "read-only", stranger: "permission denied", wrongPassword: "refuses the login",
 		strings.Replace(server.StartPooler(t, stranger), "secret-word", "secret-wrong", 1): "refuses the login",
 	} {
@@ -134,7 +134,7 @@ func TestAddressIsCheckedWithoutShowingIt(t *testing.T) {
 			t.Errorf("%s: %v", address, err)
 		}
 	}
-	for _, schema := range []string{"", "a\x00b", strings.Repeat("s", maxNameBytes+1)} {
+	for _, schema := range []string{"", "a\x00b", "a$sealmq$", strings.Repeat("s", maxNameBytes+1)} {
 		if _, err := FormatSQL(schema, Roles{}); err == nil {
 			t.Errorf("the schema %q is accepted", schema)
 		}

@@ -82,6 +82,8 @@ func (d *Database) explainError(ctx context.Context, err error) error {
 	case state == "42501" && strings.Contains(cause, "row-level security"):
 		e.Exit, e.Code = fail.ExitDenied, codeRowSecurity
 		e.Hint = "the relay's role needs a policy for all rows, and the setting row_security = on"
+	case state == "42501" && strings.Contains(cause, "need an upgrade"):
+		e.Exit, e.Code = fail.ExitDenied, "permission_denied"
 	case state == "42501":
 		e.Exit, e.Code = fail.ExitDenied, "permission_denied"
 		e.Hint = "the owner of the tables can grant access with: sealmq outbox init --relay-role ROLE"

@@ -105,7 +105,7 @@ func (l *lane) write(work func(transaction) error) error {
 }
 
 // read is like that of the term, but waits out a fault of the lane's rows.
-func (l *lane) read(prepare func(*snapshotRead)) error {
+func (l *lane) read(prepare func(*batch)) error {
 	return l.retryTransaction(func() error { return l.term.read(prepare) })
 }
 
@@ -189,16 +189,16 @@ const readBatchSQL = `
 		) AS next
 	) AS counted WHERE bytes - octet_length(body) < $7 ORDER BY id`
 
-func (l *lane) readBatch() (batch []*row, err error) {
-	err = l.read(func(r *snapshotRead) {
+func (l *lane) readBatch() (next []*row, err error) {
+	err = l.read(func(r *batch) {
 		r.queue(`SELECT set_config('enable_sort', 'off', true)`)
 		r.queue(readBatchSQL, l.restArguments(l.strict, l.limit, l.limit*batchBytesPerRow)...).
 			Query(func(rows pgx.Rows) (err error) {
-				batch, err = pgx.CollectRows(rows, scanRow)
+				next, err = pgx.CollectRows(rows, scanRow)
 				return err
 			})
 	})
-	return batch, err
+	return next, err
 }
 
 // advancePast notes that all rows up to one have left the outbox or are held, and lets the next batch grow.

@@ -73,8 +73,8 @@ func (l *lane) copyToSubscribers(rows []*row) error {
 		}
 		copies, err := tx.exec(`
 			WITH copied AS (DELETE FROM {schema}.outbox WHERE `+chosenRowsSQL+` RETURNING *)
-			INSERT INTO {schema}.outbox (destination, mailbox_id, topic, id, token, created_at, `+contentColumns+`)
-			OVERRIDING SYSTEM VALUE SELECT s.name, s.mailbox_id, $1, id, token, created_at, `+contentColumns+`
+			INSERT INTO {schema}.outbox (destination, mailbox_id, topic, id, token, created_at, task, `+contentColumns+`)
+			OVERRIDING SYSTEM VALUE SELECT s.name, s.mailbox_id, $1, id, token, created_at, task, `+contentColumns+`
 			FROM copied, unnest($4::text[], $5::bytea[]) AS s (name, mailbox_id)`,
 			chooseRows(l.destination, rows, mailboxes, ids)...)
 		if err == nil && copies < int64(len(rows)*len(mailboxes)) {
@@ -110,7 +110,7 @@ func (l *lane) addMissingSubscribers(listed []client.Subscriber) (mailboxes []st
 		return mailboxes, ids, nil
 	}
 	var left []string
-	err = l.read(func(r *snapshotRead) {
+	err = l.read(func(r *batch) {
 		r.queue(`SELECT ARRAY (SELECT name FROM unnest($1::text[]) AS name WHERE (
 			SELECT true FROM {schema}.outbox WHERE destination = name AND topic = $2 LIMIT 1
 		))`, slices.Collect(maps.Keys(l.missing)), l.destination).

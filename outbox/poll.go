@@ -10,21 +10,14 @@ import (
 	"github.com/sealmq/sealmq/internal/sys/beat"
 )
 
-// Numbers commit out of order, so a poll cannot go on from the highest one. Starting from the lowest would read every
-// dead row that an old transaction keeps. A poll therefore looks up the transactions that have ended since the last.
-
-// pollSQL returns the range of new rows for each destination. $1 is the snapshot of the last poll.
-const pollSQL = `
-	WITH new AS MATERIALIZED (
-		SELECT destination, id FROM {schema}.outbox
-		WHERE xid >= pg_snapshot_xmax($1::text::pg_snapshot) AND xid < pg_snapshot_xmax(pg_current_snapshot())
-		UNION ALL
-		SELECT destination, id FROM {schema}.outbox WHERE xid = ANY (ARRAY (
-			SELECT ended FROM pg_snapshot_xip($1::text::pg_snapshot) AS ended
-			WHERE pg_visible_in_snapshot(ended, pg_current_snapshot())
-		))
-	)
-	SELECT destination, min(id), max(id) FROM new GROUP BY destination`
+// A relay that is idle waits for rows in the database, so that a lone row leaves at once. One that is busy pauses
+// between its polls, because small batches would slow the application down.
+const (
+	// idlePauses is how often an idle poll pauses in the function outbox_poll. That adds up to DefaultPoll.
+	idlePauses = 10
+	// pausePerRow gives the pause after a poll that has found rows, up to DefaultPoll.
+	pausePerRow = 2 * time.Millisecond
+)
 
 // keepPolling passes all waiting rows to their lanes, and then the new ones, until the term ends or the relay stops.
 func (t *term) keepPolling() error {
@@ -32,11 +25,16 @@ func (t *term) keepPolling() error {
 		return err
 	}
 	snapshot, err := t.sweep()
-	for sweptAt := time.Now(); err == nil && beat.Sleep(t.stopping, t.Poll) == nil; {
+	var found int64
+	for sweptAt := time.Now(); err == nil; {
+		pause, pauses := t.pacePoll(found)
+		if beat.Sleep(t.stopping, pause) != nil {
+			break
+		}
 		if err := cmp.Or(t.checkIncarnation(), t.checkCluster()); err != nil {
 			return err
 		}
-		snapshot, err = t.poll(snapshot)
+		snapshot, found, err = t.poll(snapshot, pauses)
 		if err == nil && time.Since(sweptAt) > t.sweepEvery {
 			t.forgetIdleLanes()
 			snapshot, err = t.sweep()
@@ -44,6 +42,15 @@ func (t *term) keepPolling() error {
 		}
 	}
 	return err
+}
+
+// pacePoll returns the pause before the next poll, and how often that may pause in the database. found is about the
+// number of rows in the last one. The only connection must stay free for the lanes.
+func (t *term) pacePoll(found int64) (pause time.Duration, pauses int) {
+	if t.Poll > 0 || t.db.slotsLeft.Load() == 1 {
+		return cmp.Or(t.Poll, DefaultPoll), 0
+	}
+	return time.Duration(min(found, int64(DefaultPoll/pausePerRow))) * pausePerRow, idlePauses
 }
 
 // allowBacklogScans lets a transaction read all waiting rows. It keeps a timeout, because the lease can be renewed on
@@ -147,32 +154,41 @@ func (t *term) wakeAllLanes() (snapshot string, err error) {
 		if err := tx.queryRow(`SELECT pg_current_snapshot()::text`).Scan(&snapshot); err != nil {
 			return err
 		}
+		var destination string
+		var first, last int64
 		rows := tx.query(`SELECT destination, min(id), max(id) FROM {schema}.outbox GROUP BY destination`)
-		return t.wakeLanes(rows, snapshot)
+		_, err := pgx.ForEachRow(rows, []any{&destination, &first, &last}, func() error {
+			t.wakeLane(destination, span{first, last + 1, snapshot})
+			return nil
+		})
+		return err
 	})
 	return snapshot, err
 }
 
-// wakeLanes wakes the lane of each destination in the result of a poll.
-func (t *term) wakeLanes(rows pgx.Rows, snapshot string) error {
-	var destination string
-	var first, last int64
-	_, err := pgx.ForEachRow(rows, []any{&destination, &first, &last}, func() error {
-		t.wakeLane(destination, span{first, last + 1, snapshot})
-		return nil
-	})
-	return err
-}
+// pollSQL selects no row unless the server has run since $3. The IDs of transactions can repeat after a restart or a
+// failover.
+const pollSQL = `SELECT seen::text, destinations, firsts, lasts FROM {schema}.outbox_poll($1::text::pg_snapshot, $2)
+	WHERE pg_postmaster_start_time() = $3
+		AND pg_snapshot_xmax(pg_current_snapshot()) >= pg_snapshot_xmax($1::text::pg_snapshot)`
 
-// poll wakes the lanes with rows that the last snapshot could not see, and returns its own snapshot. It does not check
-// the term, because renewals make that row slow to read behind an old transaction.
-func (t *term) poll(last string) (snapshot string, err error) {
-	err = t.db.readSnapshot(t.stopping, func(r *snapshotRead) {
-		// The IDs of transactions can repeat after a restart or a failover.
-		r.queue(`SELECT pg_current_snapshot()::text WHERE pg_postmaster_start_time() = $1
-			AND pg_snapshot_xmax(pg_current_snapshot()) >= pg_snapshot_xmax($2::text::pg_snapshot)`,
-			t.serverStart, last).QueryRow(func(row pgx.Row) error { return endTermIfNoRow(row.Scan(&snapshot)) })
-		r.queue(pollSQL, last).Query(func(rows pgx.Rows) error { return t.wakeLanes(rows, snapshot) })
+// poll wakes the lanes with rows that the last snapshot could not see. It returns its own snapshot, and the size of the
+// range of their numbers. It does not check the term, because renewals make that row slow to read behind an old
+// transaction.
+func (t *term) poll(last string, pauses int) (snapshot string, found int64, err error) {
+	var destinations []string
+	var firsts, lasts []int64
+	// A relay that stops lets the poll end, because cancelling a statement costs the connection.
+	err = t.db.runBatch(t.ctx, "READ COMMITTED READ ONLY", func(b *batch) {
+		b.queue(pollSQL, last, pauses, t.serverStart).QueryRow(func(row pgx.Row) error {
+			return endTermIfNoRow(row.Scan(&snapshot, &destinations, &firsts, &lasts))
+		})
 	})
-	return snapshot, err
+	if err != nil || len(destinations) == 0 {
+		return snapshot, 0, err
+	}
+	for i, destination := range destinations {
+		t.wakeLane(destination, span{firsts[i], lasts[i] + 1, snapshot})
+	}
+	return snapshot, slices.Max(lasts) - slices.Min(firsts) + 1, nil
 }

@@ -14,7 +14,7 @@ func (o *tables) countPages(sql string, args ...any) int {
 	}
 	var plans []struct{ Plan, Planning buffers }
 	for range 2 { // The first run fills the connection's caches of the catalog.
-		err := o.readSnapshot(o.tb.Context(), func(r *snapshotRead) {
+		err := o.readSnapshot(o.tb.Context(), func(r *batch) {
 			r.queue("EXPLAIN (ANALYZE, BUFFERS, FORMAT JSON) "+sql, args...).
 				QueryRow(func(row pgx.Row) error { return row.Scan(&plans) })
 		})
@@ -53,7 +53,8 @@ func countEmptyPollPages(tb testing.TB, kept, held, dead int) (most int) {
 		if err := o.pool.QueryRow(ctx, `SELECT pg_current_snapshot()::text`).Scan(&snapshot); err != nil {
 			tb.Fatal(err)
 		}
-		most = max(most, o.countPages(pollSQL, snapshot))
+		o.exec(`SELECT pg_current_xact_id()`) // A poll reads nothing unless a transaction has ended.
+		most = max(most, o.countPages(`SELECT * FROM {schema}.outbox_poll($1::text::pg_snapshot, 0)`, snapshot))
 		o.exec(`ANALYZE {schema}.outbox`)
 	}
 	return most

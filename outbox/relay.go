@@ -41,7 +41,7 @@ const maxDoublings = 7
 type Config struct {
 	Keep   time.Duration // how long sent rows stay
 	Lease  time.Duration // how long a dead replica keeps the others waiting
-	Poll   time.Duration // the pause between two polls
+	Poll   time.Duration // a fixed pause between two polls; zero lets the relay wait in the database
 	Owners []string      // subscribers that must not be skipped; see [client.AllowOwners]
 	// RequireAll makes a topic's row wait instead of skipping a subscriber.
 	RequireAll bool

@@ -31,7 +31,7 @@ func TestRestrictedRolesSendEveryColumnThroughAPooler(t *testing.T) {
 	s, ctx := newSite(t, "box"), t.Context()
 	app := &tables{Database: openDatabase(t, s.loginAs("The app")), tb: t}
 	pooled := postgres.Server(t).StartPooler(t, s.loginAs("relay"))
-	if created := Try(s.Init(ctx, Roles{"The app", "relay"})).In(t); created {
+	if done := Try(s.Init(ctx, Roles{"The app", "relay"})).In(t); done != (Installed{}) {
 		t.Error("the tables were created twice")
 	}
 	app.exec(`BEGIN; INSERT INTO {schema}.outbox (destination, body) VALUES ('box', 'undone'); ROLLBACK`)

@@ -17,14 +17,23 @@ import (
 const DefaultSchema = "sealmq"
 
 // schemaVersion is the version of the tables that this build creates and uses.
-const schemaVersion = 1
+const schemaVersion = 2
 
-//go:embed schema.sql
-var tablesSQL string
+var (
+	//go:embed sql/install.sql
+	installSQL string
+	//go:embed sql/version1.sql
+	version1SQL string
+	//go:embed sql/version2.sql
+	version2SQL string
+)
+
+// tablesSQL creates or upgrades the tables. New ones pass through version 1 too, so all end up alike.
+var tablesSQL = strings.NewReplacer("{version 1}\n", version1SQL, "{version 2}", version2SQL).Replace(installSQL)
 
 const (
 	// applicationColumns are the columns that an application may set.
-	applicationColumns = "destination, " + contentColumns
+	applicationColumns = "destination, " + contentColumns + ", task"
 	contentColumns     = "body, content_type, headers, order_key, delay, ttl, priority, traceparent, tracestate"
 	// bindingColumns say to whom a row was sent.
 	bindingColumns = "mailbox_id, owner, owner_key, owner_since"
@@ -35,7 +44,8 @@ const (
 // Roles names the existing database roles that get access to the tables. An empty name gets no grant.
 type Roles struct{ Application, Relay string }
 
-// FormatSQL returns the statements with which [Database.Init] creates the tables and grants.
+// FormatSQL returns the statements with which [Database.Init] creates or upgrades the tables, and adds
+// the grants.
 func FormatSQL(schema string, roles Roles) (string, error) {
 	quoted, err := quoteName("--schema", schema)
 	if err != nil {
@@ -54,10 +64,12 @@ func (r Roles) formatGrants(schema string) (string, error) {
 	}{
 		{"--app-role", r.Application, []string{
 			"INSERT (" + applicationColumns + "),\n    SELECT (destination, id, token, created_at) ON {schema}.outbox",
-			"SELECT, INSERT, DELETE ON {schema}.inbox",
+			"SELECT, INSERT, DELETE ON {schema}.inbox", "EXECUTE ON FUNCTION {schema}.outbox_drop_task",
 		}},
 		{"--relay-role", r.Relay, []string{
 			"SELECT, INSERT, UPDATE, DELETE ON {schema}.outbox, {schema}.outbox_sent, {schema}.outbox_attempts",
+			"SELECT, INSERT, UPDATE, DELETE ON {schema}.outbox_keys", "SELECT ON {schema}.outbox_tasks",
+			"EXECUTE ON FUNCTION {schema}.outbox_poll, {schema}.outbox_drop_task",
 			"SELECT, UPDATE ON {schema}.outbox_state", "SELECT, UPDATE ON SEQUENCE {schema}.outbox_id_seq",
 		}},
 	} {
@@ -85,6 +97,9 @@ func quoteName(flag, name string) (string, error) {
 		strings.ContainsFunc(name, unicode.IsControl) {
 		return "", fail.Usage("%s must be a name of 1 to %d bytes, without control characters", flag, maxNameBytes)
 	}
+	if strings.Contains(name, "$sealmq") { // That would end a quotation in install.sql.
+		return "", fail.Usage("%s must not contain $sealmq", flag)
+	}
 	if addressPattern.MatchString(name) {
 		return "", fail.Usage("%s must be a name, and not the database's address", flag)
 	}
@@ -94,38 +109,36 @@ func quoteName(flag, name string) (string, error) {
 // qualify puts a quoted schema into a statement.
 func qualify(sql, schema string) string { return strings.ReplaceAll(sql, "{schema}", schema) }
 
-// Init creates the tables unless they exist, and adds the grants. It reports whether it has created the tables.
-func (d *Database) Init(ctx context.Context, roles Roles) (created bool, err error) {
+// Installed says what [Database.Init] has done to the tables.
+type Installed struct{ Created, Upgraded bool }
+
+// Init creates or upgrades the tables, and adds the grants.
+func (d *Database) Init(ctx context.Context, roles Roles) (done Installed, err error) {
 	grants, err := roles.formatGrants(d.schema)
 	if err != nil {
-		return false, err
+		return done, err
 	}
 	err = d.transact(ctx, func(tx transaction) error {
+		tx.timeout.Stop()
 		if err := tx.allowLongWaits(); err != nil {
 			return err
 		}
-		// Replicas of an application may all run this when they start.
+		// The script takes this lock too. Taking it first makes the result true.
 		if _, err := tx.exec(`SELECT pg_advisory_xact_lock(hashtext($1))`, "sealmq outbox "+d.schema); err != nil {
 			return err
 		}
-		var hasSchema bool
-		err := tx.queryRow(`SELECT to_regnamespace($1) IS NOT NULL, to_regclass($1 || '.outbox_state') IS NULL`,
-			d.schema).Scan(&hasSchema, &created)
+		var hasTables, areCurrent bool
+		err := tx.queryRow(`SELECT to_regclass($1 || '.outbox_state') IS NOT NULL,
+			to_regclass($1 || '.outbox_tasks') IS NOT NULL`, d.schema).Scan(&hasTables, &areCurrent)
 		if err != nil {
 			return err
 		}
-		sql := grants
-		if !created {
-			_, err = tx.readState("")
-		} else if hasSchema { // Even IF NOT EXISTS takes the right to create schemas.
-			sql = qualify(tablesSQL[strings.Index(tablesSQL, "CREATE TABLE"):], d.schema) + grants
-		} else {
-			sql = qualify(tablesSQL, d.schema) + grants
+		done = Installed{Created: !hasTables, Upgraded: hasTables && !areCurrent}
+		if _, err := tx.Exec(ctx, qualify(tablesSQL, d.schema)+grants); err != nil {
+			return err
 		}
-		if err == nil && sql != "" {
-			_, err = tx.Exec(ctx, sql)
-		}
+		_, err = tx.readState("")
 		return err
 	})
-	return created, err
+	return done, err
 }

@@ -119,9 +119,7 @@ type running struct {
 }
 
 func startRelay(tb testing.TB, db *Database, c *client.Client, log *slog.Logger, changes ...func(*Relay)) running {
-	relay := NewRelay(db, c, Config{
-		Keep: DefaultKeep, Lease: 3 * time.Second, Poll: DefaultPoll, Log: log,
-	})
+	relay := NewRelay(db, c, Config{Keep: DefaultKeep, Lease: 3 * time.Second, Log: log})
 	for _, change := range changes {
 		change(relay)
 	}

@@ -80,7 +80,7 @@ func (p Period) extend(other Period) Period {
 // errNoState means that somebody has emptied the table.
 var errNoState = &fail.Error{
 	Exit: fail.ExitIntegrity, Code: "data", Message: "the table outbox_state has lost its row",
-	Hint: "put it back with INSERT INTO outbox_state (version) VALUES (1), and if the cluster was restored " +
+	Hint: "put it back with INSERT INTO outbox_state (version) VALUES (2), and if the cluster was restored " +
 		"meanwhile, run: sealmq outbox resend --since 7d",
 }
 
@@ -89,10 +89,7 @@ func (t transaction) readState(clauses string, args ...any) (s state, err error)
 	var version int
 	err = t.queryRow(`SELECT version FROM {schema}.outbox_state`).Scan(&version)
 	if err == nil && version != schemaVersion {
-		return s, &fail.Error{
-			Exit: fail.ExitUsage, Code: "unsupported", Hint: "upgrade sealmq",
-			Message: fmt.Sprintf("the outbox has version %d, and this program knows only %d", version, schemaVersion),
-		}
+		return s, explainVersion(version)
 	} else if errors.Is(err, pgx.ErrNoRows) {
 		return s, t.explainMissingState()
 	} else if err != nil {
@@ -105,6 +102,17 @@ func (t transaction) readState(clauses string, args ...any) (s state, err error)
 		s.prunedUntil = *prunedUntil
 	}
 	return s, err
+}
+
+func explainVersion(version int) error {
+	e := &fail.Error{
+		Exit: fail.ExitUsage, Code: "unsupported", Hint: "upgrade sealmq",
+		Message: fmt.Sprintf("the outbox has version %d, and this program needs version %d", version, schemaVersion),
+	}
+	if version < schemaVersion {
+		e.Hint = "the rows wait until the owner of the tables upgrades them with: sealmq outbox init"
+	}
+	return e
 }
 
 // updateHistory stores the history if change reports that it has changed it. It locks the row only in that case, and

@@ -130,8 +130,8 @@ func (t *term) write(work func(transaction) error) error {
 }
 
 // read runs queries on a state of the database in which the term was the present one.
-func (t *term) read(prepare func(*snapshotRead)) error {
-	return t.db.readSnapshot(t.ctx, func(r *snapshotRead) {
+func (t *term) read(prepare func(*batch)) error {
+	return t.db.readSnapshot(t.ctx, func(r *batch) {
 		r.queue(checkTermSQL, t.id, t.serverStart).
 			QueryRow(func(row pgx.Row) error { return endTermIfNoRow(row.Scan()) })
 		prepare(r)

@@ -9,10 +9,11 @@ import (
 
 // OutboxInit is the result of "outbox init".
 type OutboxInit struct {
-	Kind    string `json:"kind"`
-	Schema  string `json:"schema"`
-	Created bool   `json:"created"`
-	SQL     string `json:"sql,omitempty"` // with --print
+	Kind     string `json:"kind"`
+	Schema   string `json:"schema"`
+	Created  bool   `json:"created"`
+	Upgraded bool   `json:"upgraded"`
+	SQL      string `json:"sql,omitempty"` // with --print
 }
 
 func (d OutboxInit) Render(p *api.Page) {
@@ -21,6 +22,8 @@ func (d OutboxInit) Render(p *api.Page) {
 		p.Line("%s", strings.TrimSuffix(d.SQL, "\n"))
 	case d.Created:
 		p.Line("created the outbox and the inbox in the schema %s", d.Schema)
+	case d.Upgraded:
+		p.Line("upgraded the tables in the schema %s; replace the relays next, and then the libraries", d.Schema)
 	default:
 		p.Line("the schema %s already has the outbox and the inbox", d.Schema)
 	}

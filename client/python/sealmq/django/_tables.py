@@ -1,4 +1,4 @@
-"""Creates and empties the tables. Their SQL is that of `sealmq outbox init --print`."""
+"""Creates, upgrades and empties the tables. Their SQL is that of `sealmq outbox init --print`."""
 
 from __future__ import annotations
 
@@ -17,28 +17,23 @@ FROM pg_roles WHERE rolname = %(role)s"""
 
 
 def ensure_tables(connection: Any) -> None:
-    """Create the tables and the relay's grants unless they exist, if this is the configured database."""
+    """Create or upgrade the tables, and add the relay's grants, if this is the configured database."""
     chosen = read_settings()
     if connection.alias != chosen.database or connection.vendor != "postgresql":
         return
     schema, role = quote_schema(chosen.schema), chosen.relay_database.get("USER")
     printing = ("outbox", "init", "--print", f"--schema={chosen.schema}")
     with transaction.atomic(connection.alias), connection.cursor() as cursor:
-        # `outbox init` takes the same lock.
-        cursor.execute("SELECT pg_advisory_xact_lock(hashtext(%s))", [f"sealmq outbox {schema}"])
-        cursor.execute("SELECT to_regnamespace(%s)::text, to_regclass(%s)::text", [schema, f"{schema}.outbox_state"])
-        has_schema, has_tables = cursor.fetchone()
+        cursor.execute("SELECT to_regnamespace(%s)::text, to_regclass(%s)::text", [schema, f"{schema}.outbox_tasks"])
+        has_schema, are_current = cursor.fetchone()
         if not has_schema:
             _check_right_to_create(cursor, schema)
-        if not has_tables:
-            sql = read_output(*printing)
-            # Even IF NOT EXISTS takes the right to create schemas.
-            cursor.execute(sql[sql.index("CREATE TABLE") :] if has_schema else sql)
+        if not are_current:
+            cursor.execute(read_output(*printing))
         # A developer's server may lack the role.
         cursor.execute(_LACKS_GRANTS, {"schema": schema, "role": role})
         if cursor.fetchone() == (True,):
-            sql = read_output(*printing, f"--relay-role={role}")
-            cursor.execute(sql[sql.index("\nGRANT ") :])
+            cursor.execute(read_output(*printing, f"--relay-role={role}"))
 
 
 def _check_right_to_create(cursor: Any, schema: str) -> None:
@@ -56,6 +51,7 @@ def empty_tables(connection: Any) -> None:
     chosen = read_settings()
     if connection.alias == chosen.database and connection.vendor == "postgresql":
         schema = quote_schema(chosen.schema)
-        tables = (f"{schema}.{name}" for name in ("outbox", "outbox_sent", "outbox_attempts", "inbox"))
+        names = ("outbox", "outbox_sent", "outbox_attempts", "outbox_tasks", "inbox")
+        tables = (f"{schema}.{name}" for name in names)
         with connection.cursor() as cursor:
             cursor.execute(f"TRUNCATE {', '.join(tables)}")

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"os"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -80,17 +81,25 @@ func (o *command) newInit() *cobra.Command {
 	var roles outbox.Roles
 	var onlyPrint bool
 	create := o.withDatabase(func(ctx context.Context, db *outbox.Database) error {
-		created, err := db.Init(ctx, roles)
+		waiting := time.AfterFunc(5*time.Second, func() {
+			o.Out.Say("waiting for transactions that use the outbox")
+		})
+		done, err := db.Init(ctx, roles)
+		waiting.Stop()
 		if err != nil {
 			return err
 		}
-		return o.Out.Document(clidoc.OutboxInit{Kind: "OutboxInit", Schema: o.schema, Created: created})
+		return o.Out.Document(clidoc.OutboxInit{
+			Kind: "OutboxInit", Schema: o.schema, Created: done.Created, Upgraded: done.Upgraded,
+		})
 	})
 	c := &cobra.Command{
-		Use: "init", Short: "Create the tables of the outbox and the inbox, or print their SQL",
-		Long: `Creates the tables in one transaction, and grants access to the roles that you name. If the
-tables exist, it only adds the grants. Whoever can insert into the outbox can send as the
-relay's service.`,
+		Use: "init", Short: "Create or upgrade the tables of the outbox and the inbox, or print their SQL",
+		Long: `Creates the tables in one transaction, and grants access to the roles that you name. Whoever
+can insert into the outbox can send as the relay's service.
+
+If the tables have an earlier version, it upgrades them, and the grants of their roles. Each
+attempt holds up the application's inserts for at most a second. The printed SQL does the same.`,
 		Example: `  sealmq outbox init
   sealmq outbox init --print --app-role shop --relay-role shop_relay > 0042_outbox.sql`,
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -41,7 +41,8 @@ func (o *command) newRelay() *cobra.Command {
 	flags.DurationVar(&config.Keep, "keep", outbox.DefaultKeep, "how long sent rows are kept for a restore")
 	flags.Lookup("keep").DefValue = "7d"
 	flags.DurationVar(&config.Lease, "lease", outbox.DefaultLease, "how long a dead replica keeps the others waiting")
-	flags.DurationVar(&config.Poll, "poll", outbox.DefaultPoll, "the pause between two searches for new rows")
+	flags.DurationVar(&config.Poll, "poll", 0,
+		"pause for this long between two searches, instead of waiting for new rows in the database")
 	flags.StringArrayVar(&config.Owners, "owner", nil,
 		"let the copies for the identity `NAME` wait instead of skipping it (repeatable)")
 	flags.BoolVar(&config.RequireAll, "require-all", false,
@@ -57,7 +58,7 @@ func checkConfig(config outbox.Config) error {
 		return fail.Usage("--keep must be at least %.0fm", outbox.MinKeep.Minutes())
 	case config.Lease < outbox.MinLease || config.Lease > outbox.MaxLease:
 		return fail.Usage("--lease must be between 1s and 1h")
-	case config.Poll < time.Millisecond:
+	case config.Poll != 0 && config.Poll < time.Millisecond:
 		return fail.Usage("--poll must be at least 1ms")
 	}
 	return nil

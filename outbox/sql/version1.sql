@@ -1,6 +1,3 @@
--- The outbox and the inbox of SealMQ, version 1. They need PostgreSQL 13 or later.
-CREATE SCHEMA IF NOT EXISTS {schema};
-
 CREATE TABLE {schema}.outbox (
     -- The application sets these columns. Only the first two are required.
     destination text COLLATE "C" NOT NULL,

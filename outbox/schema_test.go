@@ -1,0 +1,156 @@
+package outbox
+
+import (
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/sealmq/sealmq/manage/fail"
+	. "github.com/sealmq/sealmq/test/fixture"
+	"github.com/sealmq/sealmq/test/harness"
+	"github.com/sealmq/sealmq/test/testkit/pgtest"
+)
+
+// releasedRows are inserted as an application does. Their tokens are then fixed, one is held, and one is kept.
+const releasedRows = `
+	SET ROLE app;
+	INSERT INTO sealmq.outbox (destination, body, content_type, headers, delay, ttl, priority, traceparent, tracestate)
+	VALUES ('box', 'plain', 'text/plain', '{"tenant": "ä"}', '1ms', '1h', 'high',
+		'00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01', 'a=b');
+	INSERT INTO sealmq.outbox (destination, body, order_key)
+	VALUES ('news.*', 'published', 'k'), ('late', 'kept', 'k'), ('late', 'held', 'k');
+	INSERT INTO sealmq.inbox (key) VALUES ('handled') ON CONFLICT DO NOTHING;
+	RESET ROLE;
+	UPDATE sealmq.outbox SET token = ('f0e1d2c3-b4a5-4687-b869-5a4b3c2d1e0' || id)::uuid, held = body = 'held';
+	WITH moved AS (DELETE FROM sealmq.outbox WHERE body = 'kept' RETURNING *)
+	INSERT INTO sealmq.outbox_sent (sent_at, expired, destination, body, order_key, id, token, created_at)
+	SELECT now(), false, destination, body, order_key, id, token, created_at FROM moved`
+
+// describeObjects lists the files of the tables that may be large, and who owns and may call what.
+const (
+	describeFiles = `SELECT string_agg(relname || ' ' || relfilenode, ', ' ORDER BY relname) FROM pg_class
+		WHERE relnamespace = 'sealmq'::regnamespace AND relname !~ '^outbox_(keys|tasks)'`
+	describeObjects = describeTables + `
+		UNION ALL SELECT format('%s owns %s', relowner::regrole, relname) FROM pg_class
+		WHERE relnamespace = 'sealmq'::regnamespace
+		UNION ALL SELECT format('%s owns %s, which app may call: %s, and relay: %s', proowner::regrole, proname,
+			has_function_privilege('app', oid, 'EXECUTE'), has_function_privilege('relay', oid, 'EXECUTE'))
+		FROM pg_proc WHERE pronamespace = 'sealmq'::regnamespace ORDER BY 1`
+)
+
+// Each file is the output of that release's "sealmq outbox init --print --app-role app --relay-role relay", and never
+// changes. The upgrades alternate between the command and the printed SQL.
+func TestReleasedTablesAreUpgraded(t *testing.T) {
+	files := Try(filepath.Glob("testdata/*.sql")).In(t)
+	if len(files) < 2 {
+		t.Fatal("testdata lacks the tables of a release")
+	}
+	for i, file := range files {
+		t.Run(filepath.Base(file), func(t *testing.T) { testUpgrade(t, file, i%2 == 0) })
+	}
+}
+
+func testUpgrade(t *testing.T, file string, isPrinted bool) {
+	s, ctx := newSite(t, "box", "news.a", "late"), t.Context()
+	server := pgtest.Start(t) // Roles belong to a whole server.
+	s.tables = &tables{tb: t, url: server.CreateDatabase(t)}
+	s.Database = Try(Open(s.url, DefaultSchema)).In(t)
+	t.Cleanup(s.Database.Close)
+	appURL, relayURL := s.loginAs("app"), s.loginAs("relay")
+	s.exec(`CREATE ROLE maker SUPERUSER`)
+	pgtest.Query(t, s.url, "SET ROLE maker;"+string(Try(os.ReadFile(file)).In(t))+releasedRows)
+	filesBefore := pgtest.Query(t, s.url, describeFiles)
+
+	relay, app := Try(Open(relayURL, DefaultSchema)).In(t), Try(Open(appURL, DefaultSchema)).In(t)
+	t.Cleanup(relay.Close)
+	t.Cleanup(app.Close)
+	err := NewRelay(relay, nil, Config{Log: slog.New(slog.DiscardHandler)}).Run(ctx)
+	if err == nil || !strings.Contains(fail.Explain(err).Hint, "sealmq outbox init") {
+		t.Errorf("a relay says of the old tables: %v", err)
+	}
+	if _, err := app.Init(ctx, Roles{}); err == nil || !strings.Contains(err.Error(), "maker must run") {
+		t.Errorf("the application's role learns: %v", err)
+	}
+
+	upgradeBesideHandler(s, appURL, func() (err error) {
+		if isPrinted {
+			_, err = s.pool.Exec(ctx, Try(FormatSQL(DefaultSchema, Roles{})).In(t))
+		} else if done, err := s.Init(ctx, Roles{}); err != nil || done != (Installed{Upgraded: true}) {
+			t.Errorf("the result is %+v, %v", done, err)
+		}
+		return err
+	})
+	if after := pgtest.Query(t, s.url, describeFiles); after != filesBefore {
+		t.Errorf("the files were %s, and are %s", filesBefore, after)
+	}
+	fresh := server.CreateDatabase(t)
+	pgtest.Query(t, fresh, "SET ROLE maker;"+Try(FormatSQL(DefaultSchema, Roles{"app", "relay"})).In(t))
+	if got, want := pgtest.Query(t, s.url, describeObjects), pgtest.Query(t, fresh, describeObjects); got != want {
+		t.Errorf("the upgraded tables are\n%s\nand new ones\n%s", got, want)
+	}
+
+	Try(relay.Resend(ctx, time.Time{}, "")).In(t)
+	Try(relay.Retry(ctx, Selection{}, Consent{})).In(t)
+	startRelay(t, relay, s.connectSender(), slog.New(slog.NewTextHandler(t.Output(), nil)))
+	all := slices.Concat(s.expect("box", "plain")[:1], s.expect("news.a", "published"),
+		s.expect("late", "kept held handler beside"))
+	for i, m := range all[:4] {
+		if want := m.Mailbox + " sender t-f0e1d2c3b4a54687b8695a4b3c2d1e0" + string(rune('1'+i)); m.InboxKey() != want {
+			t.Errorf("the inbox key is %s, and not %s", m.InboxKey(), want)
+		}
+	}
+}
+
+// upgradeBesideHandler runs an upgrade, which must let an insert pass while it waits for a handler's transaction.
+func upgradeBesideHandler(s *site, appURL string, upgrade func() error) {
+	t, ctx := s.T, s.T.Context()
+	const send = `INSERT INTO sealmq.outbox (destination, order_key, body) VALUES ('late', 'k', `
+	handler := Try(pgx.Connect(ctx, appURL)).In(t)
+	defer handler.Close(ctx)
+	Try(handler.Exec(ctx, `BEGIN; INSERT INTO sealmq.inbox (key) VALUES ('long'); `+send+`'handler')`)).In(t)
+	upgraded := make(chan error, 1)
+	go func() { upgraded <- upgrade() }()
+	harness.Eventually(t, "the upgrade waits for its lock", func() bool {
+		return s.count(`pg_locks WHERE NOT granted AND mode = 'AccessExclusiveLock'`) > 0
+	})
+	pgtest.Query(t, appURL, `SET lock_timeout = '10s'; `+send+`'beside')`)
+	Try(handler.Exec(ctx, `COMMIT`)).In(t)
+	Check(t, <-upgraded)
+}
+
+func TestApplicationDropsTheRowsOfATask(t *testing.T) {
+	s := newSite(t, "box", "news.a", "news.b")
+	app := &tables{Database: openDatabase(t, s.loginAs("canceller")), tb: t}
+	Try(s.Init(t.Context(), Roles{Application: "canceller"})).In(t)
+	const task, other = `'00000000-0000-0000-0000-000000000001'`, `'00000000-0000-0000-0000-000000000002'`
+	app.exec(`INSERT INTO {schema}.outbox (destination, body, task) VALUES ('box', '', ` + task + `),
+		('news.*', '', ` + task + `), ('absent', '', ` + task + `), ('box', '', ` + other + `), ('box', '', NULL)`)
+	s.startRelay()
+	s.awaitBacklog("absent 1 waiting 0 held not_found")
+	s.relay.stop()
+	s.exec(`INSERT INTO {schema}.outbox_sent (sent_at, expired, destination, body, id, token, created_at)
+		SELECT now(), false, 'box', '', -n, gen_random_uuid(), now() FROM generate_series(1, 50000) AS n`)
+
+	if app.count(`{schema}.outbox_drop_task(`+task+`) AS dropped WHERE dropped = 4`) != 1 ||
+		s.count(`{schema}.outbox`) != 0 || s.count(`{schema}.outbox_sent WHERE id > 0`) != 2 {
+		t.Error("the wrong rows were dropped")
+	}
+	tx := Try(s.pool.Begin(t.Context())).In(t)
+	defer tx.Rollback(t.Context())
+	const countPages = `SELECT pg_stat_get_xact_blocks_fetched($1::text::regclass)
+		+ pg_stat_get_xact_blocks_fetched(($1 || '_pkey')::regclass)`
+	var before, after int
+	Check(t, tx.QueryRow(t.Context(), countPages, s.schema+".outbox_sent").Scan(&before))
+	Try(tx.Exec(t.Context(), qualify(`SELECT {schema}.outbox_drop_task(`+other+`)`, s.schema))).In(t)
+	Check(t, tx.QueryRow(t.Context(), countPages, s.schema+".outbox_sent").Scan(&after))
+	Check(t, tx.Commit(t.Context()))
+	if after-before > 30 || after == before || s.count(`{schema}.outbox_tasks`) != 0 {
+		t.Errorf("a drop reads %d pages, and leaves %d entries", after-before, s.count(`{schema}.outbox_tasks`))
+	}
+}
