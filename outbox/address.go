@@ -82,9 +82,9 @@ func isMistyped(address string, c *pgconn.Config) bool {
 		return name != os.Getenv(variable) && (addressPattern.MatchString(name) ||
 			strings.ContainsAny(name, punctuation) && barePattern.MatchString(address))
 	}
-	// An encoder that gets "USER:PASSWORD" as one value leaves the login without any secret.
-	hasSecret := c.Password != "" || c.TLSConfig != nil && len(c.TLSConfig.Certificates) > 0
-	isEncodedAsOne := !hasSecret && strings.Contains(c.User, ":") && strings.Contains(strings.ToUpper(address), "%3A")
+	// An encoder that gets "USER:PASSWORD" as one value leaves the login without a password.
+	isEncodedAsOne := c.Password == "" && strings.Contains(c.User, ":") &&
+		strings.Contains(strings.ToUpper(address), "%3A")
 	return isEncodedAsOne || isSuspect(c.User, "PGUSER", ":;") || isSuspect(c.Database, "PGDATABASE", "@") ||
 		slices.ContainsFunc(listHosts(c), func(h *pgconn.FallbackConfig) bool { return !isHost(h.Host) })
 }

@@ -33,7 +33,7 @@ func TestMistypedAddressPutsNoPasswordIntoALog(t *testing.T) {
 	for _, address := range []string{
 		"postgresql+psycopg://relay:hunter2@HOST/shop?sslmode=disable", "POSTGRES://relay:hunter2@HOST/shop?a=b",
 		"jdbc:postgresql://relay:hunter2@HOST/shop?a=b", `"postgres://relay:hunter2@HOST/shop?a=b"`,
-		" postgres://relay:hunter2@HOST/shop?a=b", "postgres:/relay:hunter2@HOST/shop?a=b",
+		"x postgres://relay:hunter2@HOST/shop?a=b", "postgres:/relay:hunter2@HOST/shop?a=b",
 		"postgres:///relay:hunter2@HOST/shop", "postgres://relay:x@hunter2@HOST/shop",
 		"postgres:///relay:hunter2%40@HOST/shop", "postgres://relay;hunter2@HOST/shop",
 		"postgres://localhost:1/hunter2@HOST/shop", "dbname='postgres://relay:hunter2@HOST/shop'",

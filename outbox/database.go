@@ -3,6 +3,7 @@ package outbox
 import (
 	"cmp"
 	"context"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -49,6 +50,7 @@ func Open(address, schema string) (*Database, error) {
 	if err != nil {
 		return nil, err
 	}
+	address = strings.Trim(address, "\ufeff \t\r\n") // It may come from a file.
 	config, err := parseAddress(address)
 	if err != nil {
 		return nil, err
@@ -75,8 +77,8 @@ func Open(address, schema string) (*Database, error) {
 // Close closes the connections.
 func (d *Database) Close() { d.pool.Close() }
 
-// acquireConnection takes a slot and a connection. If the server refuses one more connection, it sets the slot aside
-// and waits for another, so that the work goes on with the connections that exist. Only the last slot fails.
+// acquireConnection takes a slot and a connection. If a further connection fails for any reason but the login, it sets
+// the slot aside and waits for another, so that the work goes on with the connections that exist.
 func (d *Database) acquireConnection(ctx context.Context) (*pgxpool.Conn, error) {
 	for {
 		if err := d.slots.Acquire(ctx, 1); err != nil {
@@ -86,7 +88,8 @@ func (d *Database) acquireConnection(ctx context.Context) (*pgxpool.Conn, error)
 		if err == nil {
 			return conn, nil
 		}
-		if !isConnectionLimit(err) {
+		pool := d.pool.Stat()
+		if ctx.Err() != nil || isRefusedLogin(err) || pool.AcquiredConns()+pool.IdleConns() == 0 {
 			d.slots.Release(1)
 			return nil, err
 		}

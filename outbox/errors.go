@@ -36,6 +36,12 @@ func isConnectionLimit(err error) bool {
 	return state == "53300" || state == "08P01" && strings.Contains(err.Error(), "no more connections allowed")
 }
 
+// isRefusedLogin reports whether the server or PgBouncer has refused the user or the password.
+func isRefusedLogin(err error) bool {
+	state := findSQLState(err)
+	return strings.HasPrefix(state, "28") || state != "" && strings.Contains(describeCause(err), "authentication failed")
+}
+
 // concernsRows reports whether a transaction has failed because of the rows that it has touched: they are locked, or
 // their data, a constraint or a trigger is at fault. Transactions on other rows may succeed.
 func concernsRows(err error) bool {
@@ -76,7 +82,7 @@ func (d *Database) explainError(ctx context.Context, err error) error {
 		e.Hint = "check the database and --schema, or create the tables with: sealmq outbox init"
 	case state == "3D000" || state == "42704":
 		e.Exit, e.Code = fail.ExitNotFound, "not_found"
-	case strings.HasPrefix(state, "28") || state != "" && strings.Contains(cause, "authentication failed"): // PgBouncer
+	case isRefusedLogin(err):
 		e.Exit, e.Code = fail.ExitDenied, codeUnauthenticated
 		e.Message, e.Hint = "the database refuses the login: "+cause, "check the user and the password"
 	case state == "42501" && strings.Contains(cause, "row-level security"):

@@ -42,7 +42,7 @@ func TestUnitFile(t *testing.T) {
 			t.Errorf("%s has no user of its own", name)
 		}
 		most := "--threshold=10"
-		if !strings.Contains(unit, "\nIPAddressDeny=any") { // a store may have any address
+		if !strings.Contains(unit, "\nIPAddressDeny=any") { // a store or a database may have any address
 			most = "--threshold=12"
 		} else if strings.Contains(unit, "\nAmbientCapabilities=CAP_NET_BIND_SERVICE\n") {
 			most = "--threshold=13"
