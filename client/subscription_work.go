@@ -193,6 +193,8 @@ func (s *subscription) verdictForError(ctx context.Context, in *incoming, panick
 		return interrupted
 	case explicit && errors.Is(err, errs.ErrInboxLocked):
 		s.logAndReport("a job was postponed, because "+errs.ErrInboxLocked.Error(), in, in.message, err)
+	case explicit && errors.Is(err, errs.ErrInboxUnavailable):
+		s.logAndReport("a job was postponed, because "+errs.ErrInboxUnavailable.Error(), in, in.message, err)
 	case !explicit || with.Err != nil:
 		s.logAndReport("a handler failed", in, in.message, err)
 	}

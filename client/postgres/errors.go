@@ -14,6 +14,7 @@ const (
 	stateDeadlock         = "40P01"
 	stateLockNotAvailable = "55P03"
 	stateNoPrivilege      = "42501"
+	stateUnknownObject    = "42704"
 	stateNoTable          = "42P01"
 	stateNoSchema         = "3F000"
 )

@@ -3,8 +3,11 @@ package postgres
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 	"math"
+	"regexp"
+	"strings"
 	"time"
 
 	"github.com/sealmq/sealmq/client"
@@ -15,44 +18,49 @@ import (
 // or nacks m. If m is recorded already, it returns nil without calling handle. Return its result from the worker's
 // handler, which then acknowledges m after the commit.
 //
-// handle must not end the transaction. It sends onward with [Send], and never with a client: a restore of the cluster
-// can undo such a send, and the inbox would then skip m.
+// handle cannot commit, and the call fails if handle has ended the transaction. handle sends onward with [Send], and
+// never with a client: a restore of the cluster can undo such a send, and the inbox would then skip m.
 //
-// If another transaction has recorded m and not ended, HandleOnce waits for 100 ms. It then returns an error that
-// postpones m for ten seconds without a failure, like [client.NotNow].
+// If the database or the pool fails before handle has begun, or has not answered by the deadline of ctx, the error
+// postpones m for ten seconds without a failure, like [client.NotNow]. So it does if another transaction has recorded
+// m, and does not end within 100 ms. A wrong call, as without the table or its grant, is a failure.
 //
 // Give the worker a [client.TimeLimit]. The transaction ends with ctx. If ctx has a deadline, the database also ends
 // the transaction when that has been idle for so long, which frees the locks of a worker that has lost its machine.
 func HandleOnce(ctx context.Context, db Pool, m *client.Message, handle func(*sql.Tx) error, opts ...Option) error {
-	tx, err := db.BeginTx(ctx, nil)
-	if err != nil {
-		return err
-	}
-	return runOnce(ctx, sqlTransaction{tx}, m, func() error { return handle(tx) }, collectOptions(opts))
+	return runOnce(ctx, m, collectOptions(opts), func() (transaction, func() error, error) {
+		tx, err := db.BeginTx(ctx, nil)
+		return sqlTransaction{tx}, func() error { return handle(tx) }, err
+	})
 }
 
 // HandleOncePgx is [HandleOnce] for a *pgxpool.Pool. handle gets a pgx.Tx.
 func HandleOncePgx[T PgxTx[Tag, Result], Tag any, Result PgxRow](ctx context.Context, pool PgxPool[T],
 	m *client.Message, handle func(T) error, opts ...Option,
 ) error {
-	tx, err := pool.Begin(ctx)
-	if err != nil {
-		return err
-	}
-	return runOnce(ctx, pgxTransaction[Tag, Result]{tx}, m, func() error { return handle(tx) }, collectOptions(opts))
+	return runOnce(ctx, m, collectOptions(opts), func() (transaction, func() error, error) {
+		tx, err := pool.Begin(ctx)
+		return pgxTransaction[Tag, Result]{tx}, func() error { return handle(tx) }, err
+	})
 }
 
-// runOnce ends a new transaction, after it has handled the message in it or found a duplicate.
-func runOnce(ctx context.Context, tx transaction, m *client.Message, handle func() error, o options) error {
-	defer tx.rollBack(ctx)
+// runOnce begins a transaction, and ends it after it has handled the message in it or found a duplicate.
+func runOnce(ctx context.Context, m *client.Message, o options,
+	begin func() (tx transaction, handle func() error, err error),
+) error {
 	if m == nil {
 		return errs.New(client.CodeBadRequest, nil, "the message is nil")
 	}
-	if err := setIsolation(ctx, tx, o.isolation); err != nil {
+	if err := ctx.Err(); err != nil { // The job has used up its time, and not the database.
 		return err
 	}
+	tx, handle, err := begin()
+	if err != nil {
+		return judgeEarlyError(ctx, err)
+	}
+	defer tx.rollBack(ctx)
 	handler := func(context.Context, *client.Message) error { return handle() }
-	return client.Once(inbox{tx, m.InboxKey(), o})(handler)(ctx, m) // Once turns a nack into an error.
+	return client.Once(inbox{tx, m, o})(handler)(ctx, m) // Once turns a nack into an error.
 }
 
 func setIsolation(ctx context.Context, tx transaction, level sql.IsolationLevel) error {
@@ -67,25 +75,84 @@ func setIsolation(ctx context.Context, tx transaction, level sql.IsolationLevel)
 
 // inbox is a [client.OnceStore] for one message, under its inbox key.
 type inbox struct {
-	tx  transaction
-	key string
+	tx transaction
+	m  *client.Message
 	options
 }
 
 // Do implements [client.OnceStore].
 func (in inbox) Do(ctx context.Context, _ string, handle func(context.Context) error) error {
-	isNew, err := in.claimKey(ctx)
-	if err != nil || !isNew {
+	isNew, err := in.prepareJob(ctx)
+	if err != nil {
+		return judgeEarlyError(ctx, err)
+	} else if !isNew {
+		return nil
+	}
+	if err := handle(ctx); isEarlyCommit(err) {
+		return explainUnfinished(err)
+	} else if err != nil {
 		return err
 	}
-	if err := handle(ctx); err != nil {
-		return err
+	if err := in.tx.exec(ctx, allowCommitSQL); err != nil {
+		return explainUnfinished(err)
 	}
-	// The drivers report the commit of a transaction that has failed or has ended as an error.
 	if err := in.tx.commit(ctx); err != nil {
 		return fmt.Errorf("committing the transaction of the handler: %w", err)
 	}
 	return nil
+}
+
+const (
+	earlyCommit = "the handler must leave the commit to HandleOnce"
+	// A COMMIT runs the query of such a cursor. That fails, so the inbox's row cannot commit with a part of the work.
+	forbidCommitSQL = "DECLARE sealmq_inbox CURSOR WITH HOLD FOR SELECT current_setting('" + earlyCommit + "')"
+	// It fails if the transaction has failed or has ended, even if the handler has begun another.
+	allowCommitSQL = "CLOSE sealmq_inbox"
+)
+
+// prepareJob runs the statements that precede the handler, and reports whether the message is new.
+func (in inbox) prepareJob(ctx context.Context) (isNew bool, err error) {
+	if err := setIsolation(ctx, in.tx, in.isolation); err != nil {
+		return false, err
+	}
+	if isNew, err := in.claimKey(ctx); err != nil || !isNew {
+		return false, err
+	}
+	return true, in.tx.exec(ctx, forbidCommitSQL)
+}
+
+func isEarlyCommit(err error) bool {
+	return findState(err) == stateUnknownObject && strings.Contains(err.Error(), earlyCommit)
+}
+
+func explainUnfinished(cause error) error {
+	e := errs.New(client.CodeBadRequest, cause, "the transaction of the handler has failed or has ended")
+	e.Hint = "Let errors of the database pass or use a savepoint, and leave the commit to HandleOnce"
+	return e
+}
+
+// postponeFor is how long a message waits whose inbox cannot be used.
+const postponeFor = 10 * time.Second
+
+// wrongCallState matches the SQLSTATE of invalid data, a constraint, and a missing schema, table, column or grant.
+var wrongCallState = regexp.MustCompile(`^(22|23|3F|42)`)
+
+// judgeEarlyError returns what an error means that has come before the handler. Unless the call is wrong or was
+// cancelled, it postpones the message.
+func judgeEarlyError(ctx context.Context, err error) error {
+	state := findState(err)
+	if errors.Is(err, client.CodeConfig) || wrongCallState.MatchString(state) || ctx.Err() == context.Canceled {
+		return explainError(err, "inbox")
+	}
+	cause, hint := errs.ErrInboxUnavailable, "Check the database, and the pool's address, password and size"
+	switch state {
+	case stateLockNotAvailable, stateNotSerializable, stateDeadlock: // The last two need another transaction too.
+		cause = errs.ErrInboxLocked
+		hint = "If its worker has lost its machine, that lasts until PostgreSQL ends the transaction"
+	}
+	e := errs.New(client.CodeUnavailable, fmt.Errorf("%w: %w", cause, err), "")
+	e.Hint = hint
+	return client.NackWith(e, client.Delay(postponeFor))
 }
 
 // claimSQL inserts the key $1, and returns 1 if it is new. Its short lock timeout applies to that INSERT alone. Unless
@@ -100,21 +167,13 @@ SELECT n, set_config('lock_timeout', timeout, true), set_config('idle_in_transac
 ), 0)::bigint::text, true)
 FROM former, (SELECT count(*) AS n FROM added) AS counted`
 
-// lockedKeyDelay is how long a message waits whose key another transaction has locked.
-const lockedKeyDelay = 10 * time.Second
-
 // claimKey inserts the key into the inbox, and reports whether it is new.
 func (in inbox) claimKey(ctx context.Context) (isNew bool, err error) {
 	var added int64
 	var ignored string
-	err = in.tx.queryRow(ctx, in.qualify(claimSQL), in.key, findIdleMillis(ctx)).Scan(&added, &ignored, &ignored)
-	switch findState(err) {
-	case stateLockNotAvailable, stateNotSerializable, stateDeadlock: // The last two need another transaction too.
-		locked := errs.New(client.CodeUnavailable, fmt.Errorf("%w: %w", errs.ErrInboxLocked, err), "")
-		locked.Hint = "If its worker has lost its machine, that lasts until PostgreSQL ends the transaction"
-		return false, client.NackWith(locked, client.Delay(lockedKeyDelay))
-	}
-	return added > 0, explainError(err, "inbox")
+	row := in.tx.queryRow(ctx, in.qualify(claimSQL), in.m.InboxKey(), findIdleMillis(ctx))
+	err = row.Scan(&added, &ignored, &ignored)
+	return added > 0, err
 }
 
 // findIdleMillis returns how long the transaction may be idle, or 0 if ctx has no deadline. It cannot commit after that

@@ -62,6 +62,10 @@ func TestUnfinishedWorkIsNeitherRecordedNorAcknowledged(t *testing.T) {
 			"a nack":                    func(_ tx, m *client.Message) error { return m.Nack(s.Context()) },
 			"an error that was ignored": func(t tx, _ *client.Message) error { t.exec("SELECT 1/0"); return nil },
 			"a rollback":                func(t tx, _ *client.Message) error { return t.rollBack() },
+			"a commit":                  func(t tx, _ *client.Message) error { return t.commit() },
+			"a commit that was ignored": func(t tx, _ *client.Message) error { t.commit(); return nil },
+			"a COMMIT":                  func(t tx, _ *client.Message) error { t.exec("COMMIT"); return nil },
+			"a new transaction":         func(t tx, _ *client.Message) error { return t.exec("ROLLBACK AND CHAIN") },
 			"a lost connection": func(t tx, _ *client.Message) error {
 				t.exec("SELECT pg_terminate_backend(pg_backend_pid())")
 				return nil
@@ -73,6 +77,10 @@ func TestUnfinishedWorkIsNeitherRecordedNorAcknowledged(t *testing.T) {
 			})
 			if r.Verdict == client.VerdictDone {
 				s.Errorf("%s is acknowledged", name)
+			} else if strings.HasPrefix(name, "a commit") && !strings.Contains(r.Err.Error(), "leave the commit") {
+				s.Errorf("%s: %v", name, r.Err)
+			} else if name == "a lost connection" && r.Verdict != client.VerdictFailed {
+				s.Errorf("%s within the handler: %+v", name, r)
 			}
 			s.wantCounts("0 0 0")
 		}
@@ -83,6 +91,50 @@ func TestUnfinishedWorkIsNeitherRecordedNorAcknowledged(t *testing.T) {
 		s.wantVerdict(1, client.VerdictDone)
 		s.wantCounts("1 1 1")
 	})
+}
+
+func (s site) wantPostponement(r handlertest.Result, cause string) {
+	s.Helper()
+	if r.Verdict != client.VerdictNotNow || r.Delay != 10*time.Second || !strings.Contains(r.Err.Error(), cause) {
+		s.Errorf("the result is %+v, want a postponement for %q", r, cause)
+	}
+}
+
+func TestOutageOfTheDatabasePostpones(t *testing.T) {
+	t.Parallel()
+	for _, open := range []func(testing.TB, string) driver{openSQL, openPgx} {
+		url := server.Server(t).CreateDatabase(t)
+		createTables(t, url, "sealmq")
+		s := site{T: t, url: url}
+		s.query("CREATE TABLE charges (id text)")
+		absent := strings.Replace(url, "/"+s.query("SELECT current_database()")+"?", "/absent?", 1)
+		for cause, address := range map[string]string{
+			"3D000": absent, "read-only": url + "&default_transaction_read_only=on",
+		} {
+			s.driver = open(t, address)
+			s.wantPostponement(s.wantVerdict(1, client.VerdictNotNow), cause)
+		}
+		s.wantCounts("0 0 0")
+	}
+}
+
+func TestOnlyTheJobsOwnDelayCountsAgainstItsTimeLimit(t *testing.T) {
+	t.Parallel()
+	url := server.Server(t).CreateDatabase(t)
+	createTables(t, url, "sealmq")
+	s := site{t, openPgx(t, url+"&pool_max_conns=1"), url}
+	defer s.begin().rollBack()
+	deliverWithin := func(limit time.Duration) handlertest.Result {
+		return handlertest.Handle(t.Context(), func(ctx context.Context, m *client.Message) error {
+			ctx, cancel := context.WithTimeout(ctx, limit)
+			defer cancel()
+			return s.handleOnce(ctx, m, charge)
+		}, newMessage(1))
+	}
+	s.wantPostponement(deliverWithin(time.Second), "deadline exceeded")
+	if r := deliverWithin(0); r.Verdict != client.VerdictFailed {
+		t.Errorf("a job that was overdue before the call: %+v", r)
+	}
 }
 
 // holdKey starts a handler that has recorded a message, and then waits until release is called.

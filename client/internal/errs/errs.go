@@ -99,8 +99,11 @@ var ErrRestored = errors.New("the cluster was restored from a backup")
 // ErrStorage wraps the errors of a Storage. Unlike those of files, they are expected to pass.
 var ErrStorage = errors.New("the storage failed")
 
-// ErrInboxLocked is the cause for which the package postgres postpones a message. A report may have its text.
-var ErrInboxLocked = errors.New("another transaction has locked the message's inbox key")
+// These are the causes for which the package postgres postpones a message. A report may have their texts.
+var (
+	ErrInboxLocked      = errors.New("another transaction has locked the message's inbox key")
+	ErrInboxUnavailable = errors.New("the inbox's database cannot be used")
+)
 
 // New returns the error of a request that certainly had no effect. It is retryable if a Storage has failed.
 func New(code Code, err error, detail string, args ...any) *Error {

@@ -167,6 +167,24 @@ for (const [name, open, url] of [
       assert.equal(await countRows(), '0 0 0')
     })
 
+    if (url === DATABASE_URL) {
+      test('an outage of the database postpones the message', async () => {
+        const absent = Object.assign(new URL(url), { pathname: '/absent' }).href
+        const readOnly = `${url}&options=${encodeURIComponent('-c default_transaction_read_only=on')}`
+        for (const [address, code] of [
+          [absent, '3D000'],
+          [readOnly, '25006'],
+        ]) {
+          const broken = open(address).pool
+          const { fate, error } = await deliver(await fillMailbox(), (m) => handleOnce(broken, m, charge))
+          assert.equal(fate, 'postponed')
+          assert.match(error.detail, new RegExp(`database cannot be used .${code}`))
+        }
+        const { fate } = await deliver(await fillMailbox(), (m) => handleOnce(pool, m, charge, { schema: 'other' }))
+        assert.equal(fate, 'failed')
+      })
+    }
+
     for (const isolation of ['read committed', 'repeatable read', 'serializable']) {
       test(`a locked key postpones its message under ${isolation}`, async () => {
         const mailbox = await fillMailbox()
@@ -219,6 +237,17 @@ for (const [name, open, url] of [
     })
   })
 }
+
+test('a pool that outlasts the time limit postpones the message, and gets its connection back', async () => {
+  const pool = new Pool({ connectionString: DATABASE_URL, max: 1 })
+  const only = await pool.connect()
+  const { fate } = await deliver(await fillMailbox(), (m) => handleOnce(pool, m, assert.fail), { timeLimit: 1000 })
+  only.release()
+  await pool.query('SELECT')
+  await pool.end()
+  assert.equal(fate, 'postponed')
+  assert.equal(await countRows(), '0 0 0')
+})
 
 test('a client outside a transaction sends nothing, even after one', async () => {
   const db = await observer.connect()

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 import uuid
 from dataclasses import replace
 from traceback import format_exception
@@ -19,17 +18,13 @@ from .. import postgres
 from .._errors import ConfigError, NeverAgain, NotNow
 from .._forks import ForkExit
 from .._message import Message
-from ..postgres._inbox import refuse_unrun_work
+from ..postgres._inbox import postpone_message, refuse_unrun_work
 from ..postgres._statements import find_state
 from . import _inbox
 from ._settings import Queues, read_settings
 from ._task_message import decode_call, find_task
 from ._transactions import refusing_open_transactions
 from .tasks import Backend
-
-_log = logging.getLogger("sealmq")
-
-_INBOX_RETRY_SECONDS = 10
 
 
 class TaskRunner:
@@ -48,9 +43,8 @@ class TaskRunner:
         except BaseException as error:
             if run.has_started:
                 run.report_end(error)
-            elif isinstance(error, Error | ConfigError):  # This is no fault of the task, so it counts no failure.
-                _log.error("a task was postponed, because its inbox cannot be used: %s", _explain_inbox(error))
-                raise NotNow(_INBOX_RETRY_SECONDS) from error
+            elif isinstance(error, Error | ConfigError):  # The call is not the task's, so even a wrong one waits.
+                raise postpone_message(_explain_inbox(error)) from error
             raise
         if run.has_started:  # Otherwise it was a duplicate.
             run.report_end(None)
@@ -93,7 +87,7 @@ def _run_unless_recorded(run: _Run, message: Message) -> None:
 def _explain_inbox(error: BaseException) -> str:
     if isinstance(error, ConfigError) and error.__cause__:
         error = error.__cause__
-    return "it does not exist. Run manage.py migrate" if find_state(error) in ("42P01", "3F000") else str(error)
+    return "it has no inbox. Run manage.py migrate" if find_state(error) in ("42P01", "3F000") else str(error)
 
 
 class _Run:

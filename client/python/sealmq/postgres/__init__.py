@@ -64,21 +64,21 @@ def handle_once(
             a client: a restore of the cluster can undo such a send, and the inbox would then skip the message.
 
     Raises:
-        NotNow: Another transaction has recorded the message, and has not ended within 100 ms.
+        NotNow: The database or its pool has failed before the handler began, or another transaction has recorded the
+            message and has not ended within 100 ms. The logger `sealmq` gets the cause.
         InvalidRequestError: `db` is in a transaction, or the handler has left its transaction unable to commit.
         ConfigError: The table or the grant is missing.
     """
     job = _inbox.Job(message, handler, options)
     _inbox.refuse_async_handler(handler)
     driver: Driver = find_driver(db, __name__)
-    with _inbox.judging_end(), driver.begin_transaction(db) as transaction:
-        with _inbox.explaining_claim():
-            if job.set_isolation:
-                transaction.run_statement(job.set_isolation)
-            added = transaction.run_statement(job.prepare_claim())
+    with job.judging_end(), driver.begin_transaction(db) as transaction:
+        if job.set_isolation:
+            transaction.run_statement(job.set_isolation)
+        added = transaction.run_statement(job.prepare_claim())
         _inbox.skip_duplicate(added)
         transaction.run_statement(_inbox.FORBID_COMMIT)
-        returned = handler(transaction.db)
+        returned = job.call_handler(transaction.db)
         _inbox.refuse_unrun_work(returned)
         job.skip_returned_message()
         transaction.flush_changes()

@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
+import asyncio
 import inspect
 import logging
 import math
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import Any, Literal, TypeAlias, TypedDict, get_args
+from typing import Any, Literal, NoReturn, TypeAlias, TypedDict, get_args
 
 from .._clock import read_clock
-from .._errors import NotNow, make_argument_error
+from .._errors import NotNow, SealMQError, make_argument_error
 from .._models import Contents, Delivery
 from .._options import check_names
 from ._drivers import make_unfinished_error
@@ -53,7 +54,11 @@ ALLOW_COMMIT = Statement("CLOSE sealmq_inbox")
 
 _LOCKED_STATES = ("55P03", "40001", "40P01")
 """A lock timeout, a serialization failure and a deadlock each need another transaction with the same key."""
-_LOCKED_DELAY = 10.0
+_WRONG_CALL_STATES = ("22", "23", "3F", "42")
+"""These classes are invalid data, a constraint, and a missing schema, table, column or grant."""
+_DATABASE_MODULES = ("psycopg", "asyncpg", "sqlalchemy", "django.db")
+_WRONG_CALL_ERRORS = {"ArgumentError", "InvalidRequestError", "ProgrammingError"}
+_POSTPONE_SECONDS = 10.0
 _MAX_IDLE_MILLISECONDS = 2**31 - 1
 
 
@@ -71,11 +76,38 @@ class Job:
         isolation = options.get("isolation")
         if isolation is not None and isolation not in get_args(Isolation):
             raise make_argument_error(f"the option isolation must be one of: {', '.join(get_args(Isolation))}")
-        self.handler = handler
+        self._handler = handler
         self.set_isolation = Statement("SET TRANSACTION ISOLATION LEVEL " + isolation) if isolation else None
         self._schema = quote_schema(options.get("schema"))
         self._key = message.inbox_key
         self._delivery = message if isinstance(message, Delivery) else None
+        self._came_late = self._is_overdue()
+        self._has_begun = False
+
+    def call_handler(self, db: object) -> object:
+        self._has_begun = True
+        return self._handler(db)
+
+    @contextmanager
+    def judging_end(self) -> Iterator[None]:
+        """Surround the transaction. The message may be acknowledged if this ends without an exception."""
+        try:
+            yield
+        except _RollBack:
+            pass
+        except asyncio.CancelledError as error:
+            if not self._has_begun and self._is_overdue() and not self._came_late:
+                raise postpone_message("it has not answered within the time limit") from error
+            raise
+        except Exception as error:
+            if not self._has_begun:
+                raise_early_error(error)
+            if find_state(error) == "42704" and _EARLY_COMMIT in str(find_driver_error(error)):
+                raise make_unfinished_error() from error
+            raise
+
+    def _is_overdue(self) -> bool:
+        return self._delivery is not None and self._delivery._is_overdue
 
     def prepare_claim(self) -> Statement:
         """Return the statement that inserts the message's key into the inbox, and counts the new rows."""
@@ -110,20 +142,37 @@ def refuse_unrun_work(returned: object) -> None:
         raise TypeError("the handler is a generator, so its code has not run")
 
 
-@contextmanager
-def explaining_claim() -> Iterator[None]:
-    try:
-        yield
-    except Exception as error:
-        if find_state(error) in _LOCKED_STATES:
-            _log.warning(
-                "a message was postponed, because another transaction has locked its inbox key. "
-                "If its worker has lost its machine, that lasts until PostgreSQL ends the transaction"
-            )
-            raise NotNow(_LOCKED_DELAY) from error
-        if explained := explain_setup(error, "inbox"):
-            raise explained from error
-        raise
+def raise_early_error(error: Exception) -> NoReturn:
+    """Raise what an error means that has come before the handler. A failure of the database postpones the message."""
+    if find_state(error) in _LOCKED_STATES:
+        _log.warning(
+            "a message was postponed, because another transaction has locked its inbox key. "
+            "If its worker has lost its machine, that lasts until PostgreSQL ends the transaction"
+        )
+        raise NotNow(_POSTPONE_SECONDS) from error
+    if _is_outage(error):
+        cause = find_driver_error(error)  # SQLAlchemy's own text has the statement's values.
+        raise postpone_message(f"{type(cause).__name__}: {cause}") from error
+    if explained := explain_setup(error, "inbox"):
+        raise explained from error
+    raise error
+
+
+def postpone_message(cause: str) -> NotNow:
+    """Log the cause, and return the exception to raise."""
+    _log.error("a message was postponed, because the inbox's database cannot be used: %s", cause)
+    return NotNow(_POSTPONE_SECONDS)
+
+
+def _is_outage(error: Exception) -> bool:
+    if state := find_state(error):
+        return not state.startswith(_WRONG_CALL_STATES)
+    if isinstance(error, SealMQError):
+        return False
+    kinds = [kind for kind in type(error).__mro__ if kind.__module__.startswith(_DATABASE_MODULES)]
+    if any(kind.__name__ in _WRONG_CALL_ERRORS for kind in kinds):
+        return False
+    return bool(kinds) or isinstance(error, OSError)  # asyncpg does not wrap the errors of its socket.
 
 
 @contextmanager
@@ -132,16 +181,3 @@ def explaining_check() -> Iterator[None]:
         yield
     except Exception as error:
         raise make_unfinished_error() from error
-
-
-@contextmanager
-def judging_end() -> Iterator[None]:
-    """Surround the transaction. The message may be acknowledged if this ends without an exception."""
-    try:
-        yield
-    except _RollBack:
-        pass
-    except Exception as error:
-        if find_state(error) == "42704" and _EARLY_COMMIT in str(find_driver_error(error)):
-            raise make_unfinished_error() from error
-        raise

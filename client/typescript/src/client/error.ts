@@ -44,10 +44,9 @@ export class SealMQError extends Error {
 }
 
 /** The error of `handleOnce` for a message that it has postponed. Its text has no name, so a report may have it. */
-export class InboxLockedError extends SealMQError {
-  constructor() {
-    const hint = 'If its worker has lost its machine, that lasts until PostgreSQL ends the transaction'
-    super('unavailable', 'a message was postponed, because another transaction has locked its inbox key', { hint })
+export class PostponedError extends SealMQError {
+  constructor(reason: string, hint: string, cause: unknown) {
+    super('unavailable', `a message was postponed, because ${reason}`, { hint, cause })
   }
 }
 

@@ -1,7 +1,7 @@
 // Prints the trouble that a program does not listen for. Logs travel further than messages do, so a report has codes
 // and stacks, but no name and no text of an error.
 import { SECOND } from '../internal/time.js'
-import { InboxLockedError, SealMQError } from './error.js'
+import { PostponedError, SealMQError } from './error.js'
 
 /** How often each kind of failure is printed at most. */
 const REPORT_EVERY = 60 * SECOND
@@ -27,7 +27,7 @@ export class Reporter {
     switch (event) {
       case 'failed':
       case 'receiptFailed':
-        if (error instanceof InboxLockedError) this.#printLimited(event, error.detail, REPORT_EVERY)
+        if (error instanceof PostponedError) this.#printLimited(event, error.detail, REPORT_EVERY)
         else this.#printLimited(event, `a handler threw an error${code ? ` (${code})` : ''}`, REPORT_EVERY, error)
         break
       case 'refused':

@@ -1,6 +1,6 @@
-import { InboxLockedError, only, SealMQError } from '../client/error.js'
+import { isCode, only, PostponedError, SealMQError } from '../client/error.js'
 import { heldOf, type Message } from '../client/recv/message.js'
-import { ignore } from '../client/wait.js'
+import { ignore, onAbort } from '../client/wait.js'
 import { SECOND } from '../internal/time.js'
 import {
   beginTransaction,
@@ -12,6 +12,7 @@ import {
   type Query,
   queryOf,
   stateOf,
+  type Transaction,
 } from './drivers.js'
 
 const ISOLATIONS = ['read committed', 'repeatable read', 'serializable'] as const
@@ -40,7 +41,9 @@ const ALLOW_COMMIT = 'CLOSE sealmq_inbox'
 
 /** A lock timeout, a serialization failure and a deadlock each need another transaction with the same key. */
 const LOCKED: unknown[] = ['55P03', '40001', '40P01']
-const LOCKED_DELAY = 10 * SECOND
+/** The SQLSTATE of invalid data, a constraint, and a missing schema, table, column or grant. */
+const WRONG_CALL = /^(22|23|3F|42)...$/
+const POSTPONE_FOR = 10 * SECOND
 const MAX_IDLE = 2 ** 31 - 1
 
 /**
@@ -51,8 +54,9 @@ const MAX_IDLE = 2 ** 31 - 1
  * The handler must not end the transaction. It sends onward with `send` of this module, and never with a client: a
  * restore of the cluster can undo such a send, and the inbox would then skip the message.
  *
- * If another transaction has recorded the message and not ended, the call waits for 100 ms. It then postpones the
- * message for ten seconds without a failure, and throws `unavailable`.
+ * If the database or the pool fails before the handler has begun, or has not answered by the time limit, the call
+ * postpones the message for ten seconds without a failure, and throws `unavailable`. So it does if another transaction
+ * has recorded the message, and does not end within 100 ms. A wrong call, as without the table or its grant, fails.
  *
  * Give `work` a `timeLimit`. The database then ends a transaction that has been idle for that limit and the grace
  * period, which frees the locks of a worker that has lost its machine.
@@ -69,12 +73,10 @@ export async function handleOnce<T>(
     throw new SealMQError('bad_request', `the option isolation must be one of: ${ISOLATIONS.join(', ')}`)
   if (typeof message?.inboxKey !== 'string' || typeof handler !== 'function')
     throw new SealMQError('bad_request', 'handleOnce needs a pool, a message and a function')
-  const transaction = await beginTransaction(pool)
+  const transaction = await awaitDatabase(message, prepareJob(beginTransaction(pool), message, schema, isolation))
+  if (!transaction) return
   try {
     const query = queryOf(transaction.db, schema)
-    if (isolation) await query(`SET TRANSACTION ISOLATION LEVEL ${isolation}`)
-    if (!(await claimKey(query, message))) return
-    await query(FORBID_COMMIT)
     await handler(transaction.db as T)
     if (isReturned(message)) return message.signal.throwIfAborted()
     await query(ALLOW_COMMIT).catch((cause) => Promise.reject(explainUnfinished(cause)))
@@ -82,6 +84,62 @@ export async function handleOnce<T>(
   } finally {
     await transaction.end()
   }
+}
+
+/** Runs the statements that precede the handler. For a duplicate, it ends the transaction and returns nothing. */
+async function prepareJob(
+  beginning: Promise<Transaction>,
+  message: Message,
+  schema: string,
+  isolation?: string,
+): Promise<Transaction | undefined> {
+  const transaction = await beginning
+  try {
+    const query = queryOf(transaction.db, schema)
+    if (isolation) await query(`SET TRANSACTION ISOLATION LEVEL ${isolation}`)
+    if (await claimKey(query, message)) {
+      await query(FORBID_COMMIT)
+      return transaction
+    }
+  } catch (e) {
+    await transaction.end()
+    throw e
+  }
+  await transaction.end()
+  return undefined
+}
+
+/** Waits for `prepareJob`, and postpones the message if the database fails or outlasts the job's time limit. */
+async function awaitDatabase(message: Message, preparing: Promise<Transaction | undefined>) {
+  const signal = heldOf(message)?.signal
+  const overdue = Promise.withResolvers<never>()
+  // If the signal is aborted already, the job has used up its time, and not the database.
+  const unwatch = onAbort(signal?.aborted ? undefined : signal, () => {
+    if (isCode(signal?.reason, 'timeout')) overdue.reject(new Error('the database has not answered in time'))
+  })
+  try {
+    return await Promise.race([preparing, overdue.promise])
+  } catch (e) {
+    preparing.then((late) => late?.end(), ignore)
+    if (e instanceof SealMQError || e instanceof TypeError || WRONG_CALL.test(`${stateOf(e)}`))
+      throw explainError(e, 'inbox')
+    message.retry?.({ delay: POSTPONE_FOR }).catch(ignore) // The first verdict counts, so the error adds no failure.
+    throw explainPostponement(e)
+  } finally {
+    unwatch()
+  }
+}
+
+function explainPostponement(cause: unknown): PostponedError {
+  const state = stateOf(cause)
+  if (LOCKED.includes(state)) {
+    const hint = 'If its worker has lost its machine, that lasts until PostgreSQL ends the transaction'
+    return new PostponedError('another transaction has locked its inbox key', hint, cause)
+  }
+  // The text of an error can have names, but its SQLSTATE or system code has none.
+  const code = typeof state === 'string' && /^\w+$/.test(state) ? state : 'no answer'
+  const hint = "Check the database, and the pool's address, password and size"
+  return new PostponedError(`the inbox's database cannot be used (${code})`, hint, cause)
 }
 
 /** Whether the message is going to come again, because the handler has asked for that. */
@@ -94,12 +152,6 @@ function isReturned(message: Message): boolean {
 async function claimKey(query: Query, message: Message): Promise<boolean> {
   const endsBy = heldOf(message)?.graceEnds
   const idle = endsBy ? Math.min(Math.ceil(Math.max(endsBy - performance.now(), SECOND)), MAX_IDLE) : 0
-  try {
-    const { rows } = await query(CLAIM, [message.inboxKey, idle])
-    return Number(rows[0].n) > 0
-  } catch (e) {
-    if (!LOCKED.includes(stateOf(e))) throw explainError(e, 'inbox')
-    message.retry({ delay: LOCKED_DELAY }).catch(ignore) // The first verdict counts, so the error adds no failure.
-    throw new InboxLockedError()
-  }
+  const { rows } = await query(CLAIM, [message.inboxKey, idle])
+  return Number(rows[0].n) > 0
 }

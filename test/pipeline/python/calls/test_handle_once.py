@@ -3,6 +3,7 @@
 import asyncio
 import itertools
 import os
+import socket
 import time
 from contextlib import suppress
 from functools import partial
@@ -11,7 +12,9 @@ import psycopg
 import pytest
 import sealmq.aio.postgres
 import sealmq.postgres
+import sqlalchemy
 from sqlalchemy import exc, orm
+from sqlalchemy.ext import asyncio as orm_asyncio
 
 
 class Base(orm.DeclarativeBase):
@@ -179,6 +182,45 @@ async def test_a_locked_key_postpones_its_message(site, count_rows, caplog):
         assert (fate, error.seconds) == ("postponed", 10)
         assert "locked its inbox key" in caplog.text
     assert count_rows() == [3, 0, 0]
+
+
+async def test_an_outage_of_the_database_postpones_the_message(site, count_rows, read_value, caplog):
+    read_value("""SELECT 1; CREATE FUNCTION fail() RETURNS trigger LANGUAGE plpgsql AS $$
+        BEGIN RAISE 'the disk is full' USING ERRCODE = '53100'; END $$;
+        CREATE TRIGGER fail BEFORE INSERT ON sealmq.inbox EXECUTE FUNCTION fail()""")
+    handle = partial(site.handle_once, handler=partial(charge, site))
+    try:
+        fate, error = await site.deliver(handle)
+    finally:
+        read_value("SELECT 1; DROP FUNCTION fail CASCADE")
+    assert (fate, error.seconds) == ("postponed", 10)
+    assert "the disk is full" in caplog.text and "billing." not in caplog.text
+    assert (await site.deliver(partial(handle, schema="other")))[0] == "failed"
+    assert count_rows() == [0, 0, 0]
+
+
+@pytest.mark.only("SQLAlchemy")
+async def test_an_engine_that_cannot_connect_postpones_the_message(site, caplog):
+    create = orm_asyncio.create_async_engine if site.is_async else sqlalchemy.create_engine
+    with socket.socket() as unused:
+        unused.bind(("127.0.0.1", 0))
+        engine = create(site.pool.url.set(host="127.0.0.1", port=unused.getsockname()[1]))
+        with pytest.raises(sealmq.NotNow):
+            await site.handle_once(await site.receive(), partial(charge, site), engine)
+    assert "database cannot be used" in caplog.text
+    with pytest.raises(exc.UnboundExecutionError):
+        await site.handle_once(await site.receive(), partial(charge, site), site.make_sessions())
+
+
+@pytest.mark.only("psycopg, pool")
+async def test_a_pool_without_a_free_connection_postpones_the_message(site, caplog):
+    handle = partial(site.handle_once, handler=partial(charge, site))
+    async with site.connect(), site.connect():
+        if site.is_async:
+            assert (await site.deliver(handle, time_limit=1))[0] == "postponed"
+        site.pool.timeout = 0.1
+        assert (await site.deliver(handle))[0] == "postponed"
+    assert "PoolTimeout" in caplog.text
 
 
 SETTINGS = """SELECT concat_ws(', ', current_setting('lock_timeout'), current_setting('transaction_isolation'),

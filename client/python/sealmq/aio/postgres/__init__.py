@@ -52,15 +52,14 @@ def handle_once(
 
 
 async def _run_job(driver: AsyncDriver, db: object, job: _inbox.Job) -> None:
-    with _inbox.judging_end():
+    with job.judging_end():
         async with driver.begin_transaction(db) as transaction:
-            with _inbox.explaining_claim():
-                if job.set_isolation:
-                    await transaction.run_statement(job.set_isolation)
-                added = await transaction.run_statement(job.prepare_claim())
+            if job.set_isolation:
+                await transaction.run_statement(job.set_isolation)
+            added = await transaction.run_statement(job.prepare_claim())
             _inbox.skip_duplicate(added)
             await transaction.run_statement(_inbox.FORBID_COMMIT)
-            returned = await _await_handler(job.handler, transaction.db)
+            returned = await _await_handler(job.call_handler, transaction.db)
             _inbox.refuse_unrun_work(returned)
             job.skip_returned_message()
             await transaction.flush_changes()
