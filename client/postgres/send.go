@@ -5,35 +5,19 @@ import (
 	"database/sql"
 	"encoding/json"
 	"maps"
-	"time"
 
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/internal/errs"
-	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/tracecontext"
 )
-
-// Message is a message for the outbox. Only To is required.
-type Message struct {
-	To   string // a mailbox or a topic
-	Body []byte // at most 1 MiB
-	// OrderKey keeps the messages with the same To and key in order, within a transaction and between transactions that
-	// do not overlap. If they can overlap, update or lock the row that the key stands for before the send.
-	OrderKey    string
-	ContentType string
-	Headers     client.Headers
-	// Delay and TTL count from the call. A TTL has at least a minute.
-	Delay, TTL time.Duration
-	Priority   client.Priority // It cannot go with an OrderKey.
-}
 
 // Send adds a message to the outbox. It is sent if and only if tx commits. The span of OpenTelemetry in ctx becomes the
 // parent of the receiver's, unless the message's headers have a traceparent.
 //
-// The error has [client.CodeBadRequest] for an invalid message, and [client.CodeConfig] for a missing table or grant.
-// Roll the transaction back after any error.
+// An invalid message is refused with [client.CodeBadRequest] before any statement, so the transaction can go on. Roll
+// it back after any other error, such as [client.CodeConfig] for a missing table or grant.
 func Send(ctx context.Context, tx Tx, m Message, opts ...Option) error {
 	statement, args, err := m.prepareInsert(ctx, collectOptions(opts))
 	if err != nil {
@@ -49,7 +33,7 @@ func SendPgx[Tag any, Result PgxRow](ctx context.Context, tx PgxTx[Tag, Result],
 	if err != nil {
 		return err
 	}
-	_, err = tx.Exec(ctx, statement, args...)
+	_, err = tx.Exec(ctx, statement, avoidSimpleProtocol(tx, args)...)
 	return explainError(err, "outbox")
 }
 
@@ -59,10 +43,13 @@ const insertSQL = `INSERT INTO {schema}.outbox
 VALUES ($1, $2, nullif($3, ''), nullif($4, ''), nullif($5, '')::jsonb,
 	nullif($6::bigint, 0) * interval '1 microsecond', nullif($7::bigint, 0) * interval '1 microsecond', $8)`
 
-// prepareInsert returns the statement that adds the message, and its arguments. The table's trigger checks the rest.
+// prepareInsert checks the message, and returns the statement that adds it, and its arguments.
 func (m *Message) prepareInsert(ctx context.Context, o options) (statement string, args []any, err error) {
 	if o.isolation != sql.LevelDefault {
 		return "", nil, errs.New(client.CodeConfig, nil, "a send cannot change the isolation level of its transaction")
+	}
+	if err := m.check(); err != nil {
+		return "", nil, err
 	}
 	headers, err := m.encodeHeaders(ctx)
 	if err != nil {
@@ -81,9 +68,6 @@ func (m *Message) prepareInsert(ctx context.Context, o options) (statement strin
 // encodeHeaders returns the headers with the trace of ctx as JSON, or "" if there are none. Like a client, it leaves
 // out a trace for which the headers have no room.
 func (m *Message) encodeHeaders(ctx context.Context) (string, error) {
-	if err := envelope.CheckHeaders(m.Headers); err != nil { // JSON would replace invalid UTF-8.
-		return "", errs.New(client.CodeBadRequest, err, "the message has invalid headers")
-	}
 	headers := findTrace(ctx).AddTo(maps.Clone(m.Headers))
 	if len(headers) == 0 {
 		return "", nil

@@ -2,9 +2,11 @@ package callstest
 
 import (
 	"context"
+	"encoding/hex"
 	"errors"
 	"log/slog"
 	"maps"
+	"os"
 	"strings"
 	"sync"
 	"testing"
@@ -94,7 +96,7 @@ func TestSendNamesWhatIsWrong(t *testing.T) {
 			code   client.Code
 		}{
 			"destination must be": {postgres.Message{To: "Orders"}, nil, client.CodeBadRequest},
-			"ttl must be":         {postgres.Message{To: "a", TTL: time.Second}, nil, client.CodeBadRequest},
+			"TTL must be":         {postgres.Message{To: "a", TTL: time.Second}, nil, client.CodeBadRequest},
 			"priority must be":    {postgres.Message{To: "a", Priority: 99}, nil, client.CodeBadRequest},
 			"must be UTF-8": {
 				postgres.Message{To: "a", Headers: client.Headers{"h": "\xff"}}, nil, client.CodeBadRequest,
@@ -112,5 +114,44 @@ func TestSendNamesWhatIsWrong(t *testing.T) {
 			t.commit()
 		}
 		s.wantCounts("0 0 0")
+	})
+}
+
+func TestSendWorksWithTablesOfVersion1(t *testing.T) {
+	tables, _, _ := strings.Cut(string(must(os.ReadFile("../testdata/0.7.0.sql"))), "\nGRANT")
+	withDrivers(t, func(s site) {
+		s.query("DROP SCHEMA sealmq CASCADE;" + tables)
+		t := s.begin()
+		s.check(t.send(s.Context(), postgres.Message{To: "a"}))
+		s.check(t.commit())
+		s.wantCounts("0 0 1")
+	})
+}
+
+func TestServerLogsNoContentOfFailedSends(t *testing.T) {
+	const secret = "confidential"
+	withDrivers(t, func(s site) {
+		m := postgres.Message{To: "a", Body: []byte(secret), Headers: client.Headers{"note": secret}}
+		for logged, statement := range map[string]string{
+			`"sealmq.outbox" does not exist`: "ALTER TABLE sealmq.outbox RENAME TO absent",
+			"permission denied":              "SET LOCAL ROLE pg_monitor",
+			"read-only transaction":          "SET TRANSACTION READ ONLY",
+			"transaction is aborted":         "SELECT 1/0",
+			"duplicate key": `INSERT INTO sealmq.outbox (id, destination, body) OVERRIDING SYSTEM VALUE
+				SELECT nextval('sealmq.outbox_id_seq') + 1, 'a', ''`,
+		} {
+			t := s.begin()
+			t.exec(statement)
+			err := t.send(s.Context(), m)
+			s.check(t.rollBack())
+			log := server.Server(s).ReadLog(s)
+			if err == nil || !strings.Contains(log, logged) {
+				s.Fatalf("after %s: %v", statement, err)
+			}
+			if told := log + err.Error(); strings.Contains(told, secret) ||
+				strings.Contains(told, hex.EncodeToString([]byte(secret))) {
+				s.Fatalf("after %s, the log or the error has the content", statement)
+			}
+		}
 	})
 }

@@ -126,14 +126,15 @@ func (s *Server) startProcess() (err error) {
 		}
 	}
 	// SIGQUIT is PostgreSQL's immediate shutdown, which also ends its children and frees its shared memory.
-	s.process, err = startProcess(newCommand(findProgram("postgres"), arguments...), s.logFile(), syscall.SIGQUIT)
+	s.process, err = startProcess(newCommand(findProgram("postgres"), arguments...), s.LogFile(), syscall.SIGQUIT)
 	if err != nil {
 		return err
 	}
 	return s.process.awaitAnswer(s.FormatURL("postgres"))
 }
 
-func (s *Server) logFile() string { return filepath.Join(s.dir, "log") }
+// LogFile returns the path of the server's log.
+func (s *Server) LogFile() string { return filepath.Join(s.dir, "log") }
 
 // Remove stops the server and removes its files.
 func (s *Server) Remove() {
@@ -179,7 +180,7 @@ func (s *Server) Restart(tb testing.TB) {
 // ReadLog returns what the server has logged.
 func (s *Server) ReadLog(tb testing.TB) string {
 	tb.Helper()
-	log, err := os.ReadFile(s.logFile())
+	log, err := os.ReadFile(s.LogFile())
 	if err != nil {
 		tb.Fatal(err)
 	}
