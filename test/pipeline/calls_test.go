@@ -1,6 +1,7 @@
 package pipeline
 
 import (
+	"os"
 	"os/exec"
 	"testing"
 
@@ -12,11 +13,15 @@ import (
 const oddSchema = `Out "box" ? $1 %s :a $&`
 
 // runCallTests runs a language's tests of the two calls. They get a database with the tables in the schemas sealmq and
-// ODD_SCHEMA, at DATABASE_URL and through PgBouncer at POOLER_URL.
+// ODD_SCHEMA, and with those of version 1 in the schema version1. It is at DATABASE_URL, and through PgBouncer at
+// POOLER_URL. SERVER_LOG is the path of its log, and MESSAGES that of the messages which all languages judge alike.
 func runCallTests(t *testing.T, commandLine ...string) {
 	needPrograms(t)
 	server := pgtest.Start(t)
 	url := server.CreateDatabase(t)
+	released, err := os.ReadFile("../../outbox/testdata/0.7.0.sql")
+	check(t, err)
+	pgtest.Query(t, url, "CREATE ROLE app; CREATE ROLE relay;"+string(released)+"ALTER SCHEMA sealmq RENAME TO version1")
 	for _, schema := range []string{outbox.DefaultSchema, oddSchema} {
 		db, err := outbox.Open(url, schema)
 		check(t, err)
@@ -29,6 +34,7 @@ func runCallTests(t *testing.T, commandLine ...string) {
 	command.Env = []string{
 		"HOME=" + t.TempDir(), "SEALMQ_PROGRAM=" + *sealmqFlag, "PYTHONPATH=" + findSource(t, "../../client/python"),
 		"DATABASE_URL=" + url, "POOLER_URL=" + server.StartPooler(t, url), "ODD_SCHEMA=" + oddSchema,
+		"SERVER_LOG=" + server.LogFile(), "MESSAGES=" + findSource(t, "../../outbox/callstest/testdata/messages.json"),
 	}
 	output, err := command.CombinedOutput()
 	if err != nil {
@@ -39,7 +45,8 @@ func runCallTests(t *testing.T, commandLine ...string) {
 
 func TestCallsInNodeJS(t *testing.T) {
 	t.Parallel()
-	runCallTests(t, findNode(t), "--test", "--test-timeout=300000", "--test-reporter=spec", "node/calls.test.js")
+	runCallTests(t, findNode(t), "--test", "--test-timeout=300000", "--test-reporter=spec", "--test-concurrency=1",
+		"node/*.test.js")
 }
 
 // With SQLAlchemy 2.0, each driver runs once, and psycopg both blocks and awaits.

@@ -1,55 +1,16 @@
-// The calls of sealmq/postgres with pg and Knex. calls_test.go sets up the database.
+// The receiving call of sealmq/postgres with pg and Knex.
 import assert from 'node:assert/strict'
 import { randomUUID } from 'node:crypto'
-import { after, beforeEach, describe, test } from 'node:test'
+import { after, describe, test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
-import createKnex from 'knex'
-import { Pool } from 'pg'
 import { handleOnce, send } from 'sealmq/postgres'
 import { startCluster } from 'sealmq/testing'
+import { countRows, observer, openKnex, openPg, readValue } from './site.js'
 
 const { DATABASE_URL, POOLER_URL, ODD_SCHEMA } = process.env
-const observer = new Pool({ connectionString: DATABASE_URL })
 const cluster = await startCluster()
 const billing = await cluster.client('billing', { quiet: true })
-after(() => Promise.all([observer.end(), cluster.close()]))
-beforeEach(() => observer.query('DELETE FROM sealmq.inbox; DELETE FROM sealmq.outbox; DELETE FROM charges'))
-
-const readValue = async (query) => Object.values((await observer.query(query)).rows[0])[0]
-const countRows = () =>
-  readValue(`SELECT concat_ws(' ', (SELECT count(*) FROM sealmq.inbox), (SELECT count(*) FROM charges),
-    (SELECT count(*) FROM sealmq.outbox))`)
-
-function openPg(connectionString) {
-  const pool = new Pool({ connectionString })
-  after(() => pool.end())
-  const transact = async (work) => {
-    const db = await pool.connect()
-    await db.query('BEGIN')
-    try {
-      await work(db)
-      await db.query('COMMIT')
-    } finally {
-      await db.query('ROLLBACK')
-      db.release()
-    }
-  }
-  const run = (db, sql) => db.query(sql)
-  return { pool, transact, run, commit: (db) => run(db, 'COMMIT'), rollBack: (db) => run(db, 'ROLLBACK') }
-}
-
-function openKnex(connection) {
-  const pool = createKnex({ client: 'pg', connection, log: { warn() {} } })
-  after(() => pool.destroy())
-  const transact = (work) => pool.transaction(work)
-  return {
-    pool,
-    transact,
-    run: async (db, sql) => db.raw(sql),
-    commit: (db) => db.commit(),
-    rollBack: (db) => db.rollback(),
-  }
-}
+after(() => cluster.close())
 
 /** Returns a new mailbox with one message. */
 async function fillMailbox() {
@@ -88,47 +49,6 @@ for (const [name, open, url] of [
       await run(db, 'INSERT INTO charges VALUES (gen_random_uuid())')
       await send(db, 'invoices', 'paid')
     }
-
-    test('text and bytes are stored unchanged, and only by a commit', async () => {
-      const bodies = ['', JSON.stringify({ path: 'C:\\new\\table', text: '"ä"\n?' }), '\\x00', Uint8Array.of(0, 255)]
-      await transact(async (db) => {
-        for (const body of bodies) await send(db, 'a', body)
-      })
-      await assert.rejects(transact((db) => send(db, 'a', 'undone').then(() => assert.fail())))
-      const { rows } = await observer.query('SELECT body FROM sealmq.outbox ORDER BY id')
-      assert.deepEqual(
-        rows.map((row) => row.body),
-        bodies.map((body) => Buffer.from(body)),
-      )
-    })
-
-    test('options become columns', async () => {
-      await transact(async (db) => {
-        await send(db, 'a', '', { orderKey: 'k', contentType: 'a/b', headers: { note: '"ä"?' } })
-        await send(db, 'b.>', '', { delay: 1500, ttl: 400 * 86_400_000, priority: 'high' })
-      })
-      const rows = await readValue(`SELECT string_agg(concat_ws(' ', destination, order_key, content_type,
-        headers->>'note', delay, ttl, priority), ', ' ORDER BY id) FROM sealmq.outbox`)
-      assert.equal(rows, 'a k a/b "ä"?, b.> 00:00:01.5 9600:00:00 high')
-    })
-
-    test('a send names what is wrong', async () => {
-      for (const [expected, destination, body, options] of [
-        [/^bad_request.*destination must be/s, 'Orders', 'secret'],
-        [/^bad_request.*ttl must be/s, 'a', 'secret', { ttl: 1000 }],
-        [/^bad_request.*JSON\.stringify/, 'a', { secret: 1 }],
-        [/^bad_request.*header/, 'a', 'secret', { headers: { h: 1 } }],
-        [/^bad_request.*key/, 'a', 'secret', { key: 'k' }],
-        [/^config.*sealmq outbox init/s, 'a', 'secret', { schema: 'other' }],
-      ]) {
-        await assert.rejects(
-          transact((db) => send(db, destination, body, options)),
-          (e) => expected.test(e.message) && !/[^{]secret/.test(e.message),
-        )
-      }
-      await assert.rejects(send(pool, 'a', 'alone'), /not in a transaction/)
-      assert.equal(await countRows(), '0 0 0')
-    })
 
     test('a message takes effect once, also in another schema', async () => {
       const message = await receiveOne(await fillMailbox())

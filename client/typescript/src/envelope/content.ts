@@ -42,7 +42,7 @@ export function padded(n: number): number {
 
 const sized = (b: Buffer, min: number, max: number, what: string) =>
   b.length >= min && b.length <= max ? b : fail('malformed', `${what} must be ${min} to ${max} bytes long`)
-const contentType = (s: string) =>
+export const contentType = (s: string): string =>
   /^[ -~]{1,255}$/.test(s) ? s : fail('malformed', 'a content type must be 1 to 255 printable ASCII characters')
 const correlation = (b: Buffer) => sized(b, 1, 255, 'a correlation id')
 const traceContext = (b: Buffer) => sized(b, 1, OPTION_MAX, 'a trace context')

@@ -140,8 +140,6 @@ export function explainError(cause: unknown, table: string): unknown {
       const hint = 'Grant that with: sealmq outbox init --app-role ROLE'
       return new SealMQError('config', `the database's role may not use the ${table}`, { cause, hint })
     }
-    case '23514':
-      return new SealMQError('bad_request', 'the outbox has refused the message', { cause })
   }
   return cause
 }

@@ -173,7 +173,7 @@ export function checkHeaders(headers?: Record<string, string>): Record<string, s
   return headers && { ...headers }
 }
 
-function checkOrder({ orderKey, priority = 'normal' }: SendOptions): void {
+export function checkOrder({ orderKey, priority = 'normal' }: Pick<SendOptions, 'orderKey' | 'priority'>): void {
   if (!PRIORITIES.includes(priority)) throw usual('bad_request', `the priority must be one of ${PRIORITIES.join(', ')}`)
   if (orderKey === undefined) return
   const bytes = Buffer.byteLength(orderKey)
