@@ -1,9 +1,11 @@
 """Tests the checks, the migration and the relay's command."""
 
+import os
 import re
 import secrets
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 from helpers import eventually
@@ -50,6 +52,19 @@ def test_tests_get_empty_tables_and_both_calls(project, runner):
     project.install("SEALMQ['SCHEMA'] = 'Our %schema'")
     target = "shop/test_calls.py" if "pytest" in runner else "shop.test_calls"
     assert re.search("Ran 16 tests|16 passed", project.run(f"{runner} {target}"))
+
+
+def test_the_server_logs_no_body_of_a_failed_send(project):
+    project.install("SEALMQ['SCHEMA'] = 'never_migrated'")
+    project.execute("""
+import pytest, sealmq.postgres
+from django.db import connection, transaction
+with pytest.raises(sealmq.ConfigError, match="no outbox"), transaction.atomic():
+    sealmq.postgres.send(connection, "shop.mails", "confidential")
+""")
+    log = Path(os.environ["SERVER_LOG"]).read_text()
+    assert "never_migrated" in log
+    assert "confidential" not in log and b"confidential".hex() not in log
 
 
 def test_the_migration_adopts_tables_and_drops_nothing(project):

@@ -59,6 +59,39 @@ with pytest.raises(NotImplementedError):
     assert rows.fetchall() == [("shop.mails", 251)]
 
 
+def test_refused_arguments_leave_the_transaction_intact(project):
+    project.execute(f"""{IMPORTS}
+import traceback
+
+def nest(depth):
+    value = "secret"
+    for level in range(depth):
+        value = [value] if level % 2 else {{"key": value}}
+    return value
+
+circle = []
+circle.append(circle)
+refused = {{
+    "the limit is 1048576": ["secret" * 200_000, "я" * 524_288],
+    "more than 256 levels": [nest(257), nest(5000), circle],
+    "not JSON": [{{"secret"}}, b"secret\\xff", float("nan"), {{(1, 2): "secret"}}, 10**5000],
+}}
+with transaction.atomic():
+    for cause, values in refused.items():
+        for value in values:
+            with pytest.raises(InvalidTask, match=cause) as raised:
+                note.enqueue(text=value)
+            assert "secret" not in "".join(traceback.format_exception(raised.value))
+    Note.objects.create(text="stored")
+    for value in ("я" * 500_000, "\\\\\\udcff\\0", nest(256)):
+        note.enqueue(value)
+""")
+    assert project.list_notes() == ["stored"]
+    bodies = project.ask("SELECT array_agg(convert_from(body, 'UTF8') ORDER BY id) FROM sealmq.outbox")
+    assert [json.loads(body)["args"] for body in bodies[:2]] == [["я" * 500_000], ["\\\udcff\0"]]
+    assert len(bodies) == 3
+
+
 def test_priorities_delays_and_scopes(project, mq):
     mq.ensure_mailbox(BOX, ttl="1d")
     project.execute(f"""{IMPORTS}

@@ -62,8 +62,10 @@ class Calls:
             self.assert_count(0)
 
     def test_bad_input_names_its_cause(self):
-        with self.assertRaisesRegex(sealmq.InvalidRequestError, "destination must"), transaction.atomic():
-            postgres.send(connection, "Shop", "")
+        with transaction.atomic():
+            with self.assertRaisesRegex(sealmq.InvalidRequestError, "destination must"):
+                postgres.send(connection, "Shop", "")
+            self.assert_count(0)  # The transaction goes on.
         with self.assertRaisesRegex(sealmq.ConfigError, "no inbox"):
             postgres.handle_once(connection, MESSAGE, bill, schema="sealmq")
 

@@ -17,6 +17,9 @@ from .._options import Priority
 
 _URGENT_FROM = 50
 
+MAX_DEPTH = 256
+"""Django reads arguments by recursion, so a worker could fail on deeper ones that their sender had room for."""
+
 
 @dataclass(frozen=True, repr=False)
 class TaskCall:
@@ -31,9 +34,11 @@ class TaskCall:
     run_after: datetime | None
 
 
-def encode_call(result: TaskResult) -> str:
+def encode_call(result: TaskResult) -> bytes:
+    """Raise RecursionError, TypeError or ValueError for arguments that are too deep or not JSON."""
+    _check_depth([*result.args, *result.kwargs.values()])
     task = result.task
-    return json.dumps(
+    text = json.dumps(
         {
             "id": result.id,
             "task": task.module_path,
@@ -44,7 +49,20 @@ def encode_call(result: TaskResult) -> str:
             "run_after": task.run_after and task.run_after.isoformat(),
         },
         separators=(",", ":"),
+        ensure_ascii=False,
+        allow_nan=False,
     )
+    return text.encode(errors="backslashreplace")  # A lone surrogate, as in a file's name, gets the escape of JSON.
+
+
+def _check_depth(values: list[Any]) -> None:
+    for _ in range(MAX_DEPTH):
+        nested = [value for value in values if isinstance(value, list | dict)]
+        if not nested:
+            return
+        values = [item for value in nested for item in (value.values() if isinstance(value, dict) else value)]
+    if any(isinstance(value, list | dict) for value in values):
+        raise RecursionError
 
 
 def decode_call(message: Contents) -> TaskCall:

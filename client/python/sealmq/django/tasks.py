@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import time
 import uuid
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from typing import Any
 
 from django.apps import apps
@@ -16,9 +17,10 @@ from django.tasks.exceptions import InvalidTask
 from django.tasks.signals import task_enqueued
 from django.utils import timezone
 
-from .. import postgres
+from .._errors import InvalidRequestError
+from ..postgres._outbox import OutboxOptions, prepare_insert, run_insert
 from ._settings import Queues, read_queues, read_settings
-from ._task_message import choose_priority, encode_call, find_task
+from ._task_message import MAX_DEPTH, choose_priority, encode_call, find_task
 
 __all__ = ["Backend", "once"]
 
@@ -53,30 +55,26 @@ class Backend(BaseTaskBackend):
             raise InvalidTask(f"No worker would run it, because {error}.") from None
         chosen, queues = read_settings(), read_queues(self.alias)
         delay = _find_delay(task, queues)
-        result = TaskResult(
-            task=task,
-            id=uuid.uuid4().hex,
-            status=TaskResultStatus.READY,
-            enqueued_at=timezone.now(),
-            started_at=None,
-            last_attempted_at=None,
-            finished_at=None,
-            args=args,
-            kwargs=kwargs,
-            backend=self.alias,
-            errors=[],
-            worker_ids=[],
-        )
-        body = encode_call(result)
-        with transaction.atomic(chosen.database, savepoint=False):
-            postgres.send(
-                connections[chosen.database],
-                queues.mailbox_by_name[task.queue_name],
-                body,
-                content_type="application/json",
-                delay=delay,
-                priority=choose_priority(task),
+        with _refusing_arguments():
+            result = TaskResult(
+                task=task,
+                id=uuid.uuid4().hex,
+                status=TaskResultStatus.READY,
+                enqueued_at=timezone.now(),
+                started_at=None,
+                last_attempted_at=None,
+                finished_at=None,
+                args=args,
+                kwargs=kwargs,
+                backend=self.alias,
+                errors=[],
+                worker_ids=[],
             )
+            options = OutboxOptions(content_type="application/json", delay=delay, priority=choose_priority(task))
+            insert = prepare_insert(queues.mailbox_by_name[task.queue_name], encode_call(result), options)
+        # Any exception in this block marks the caller's transaction for a rollback, so all checks come before it.
+        with transaction.atomic(chosen.database, savepoint=False):
+            run_insert(connections[chosen.database], insert)
         task_enqueued.send(type(self), task_result=result)
         return result
 
@@ -84,6 +82,19 @@ class Backend(BaseTaskBackend):
         if apps.is_installed("sealmq.django"):  # The application checks the rest.
             return []
         return [checks.Error("SealMQ's task backend needs 'sealmq.django' in INSTALLED_APPS", id="sealmq.E005")]
+
+
+@contextmanager
+def _refusing_arguments() -> Iterator[None]:
+    """Raise InvalidTask, without the causes that can hold an argument."""
+    try:
+        yield
+    except InvalidRequestError as error:
+        raise InvalidTask(f"The outbox cannot take the task, because {error.detail}.") from None
+    except RecursionError:
+        raise InvalidTask(f"An argument is nested more than {MAX_DEPTH} levels deep.") from None
+    except (TypeError, ValueError) as error:
+        raise InvalidTask(f"An argument is not JSON: {error}") from None
 
 
 def _find_delay(task: Task, queues: Queues) -> float | None:

@@ -30,21 +30,17 @@ __all__ = ["InboxOptions", "OutboxOptions", "handle_once", "send"]
 def send(db: object, destination: str, body: Body, **options: Unpack[OutboxOptions]) -> None:
     """Add a message for a mailbox or a topic to the outbox. It is sent if and only if the transaction commits.
 
-    A session's pending changes are written first. The current trace continues. Roll back after any error.
+    A session's pending changes are written first. The current trace continues. An invalid message is refused before
+    any statement, so the transaction can go on. Roll back after any other error.
 
     Args:
         db: A connection of psycopg or Django, or a Session, scoped_session or Connection of SQLAlchemy.
 
     Raises:
         InvalidRequestError: The message is invalid, or `db` is in no transaction.
-        ConfigError: The table or the grant is missing.
+        ConfigError: The table or the grant is missing, or psycopg2 cannot use COPY.
     """
-    insert = _outbox.prepare_insert(destination, body, options)
-    driver: Driver = find_driver(db, __name__)
-    transaction = driver.join_transaction(db)
-    transaction.flush_changes()
-    with _outbox.explaining_errors():
-        transaction.run_statement(insert)
+    _outbox.run_insert(db, _outbox.prepare_insert(destination, body, options))
 
 
 @list_options

@@ -26,12 +26,8 @@ class Transaction:
         db = self.db
         if statement.template.startswith("SET TRANSACTION") and db.savepoint_ids:
             return None  # A TestCase has begun the transaction.
-        if statement.schema == DEFAULT_SCHEMA:
-            statement = replace(statement, schema=quote_schema(read_settings().schema))
-        db.validate_no_broken_transaction()
-        db.ensure_connection()
         # Django's own cursors put the values into the text of the statement, which the server and Django may log.
-        with db.wrap_database_errors, transaction.mark_for_rollback_on_error(db.alias):
+        with self._preparing_statement(statement) as statement:
             if db.Database.__name__ == "psycopg":
                 from . import _psycopg
 
@@ -39,6 +35,26 @@ class Transaction:
             with db.connection.cursor() as cursor:
                 cursor.execute(statement.format_with_percents(), statement.values)
                 return cursor.fetchone()[0] if cursor.description else None
+
+    def insert_row(self, insert: Statement) -> None:
+        if self.db.Database.__name__ == "psycopg":
+            self.run_statement(insert)
+            return
+        from . import _psycopg2
+
+        with self._preparing_statement(insert) as insert, self.db.connection.cursor() as cursor:
+            _psycopg2.copy_row(cursor, insert)
+
+    @contextmanager
+    def _preparing_statement(self, statement: Statement) -> Iterator[Statement]:
+        """Yield the statement with the project's schema, and treat errors as Django's own queries do."""
+        db = self.db
+        if statement.schema == DEFAULT_SCHEMA:
+            statement = replace(statement, schema=quote_schema(read_settings().schema))
+        db.validate_no_broken_transaction()
+        db.ensure_connection()
+        with db.wrap_database_errors, transaction.mark_for_rollback_on_error(db.alias):
+            yield statement
 
 
 def join_transaction(db: Any) -> Transaction:

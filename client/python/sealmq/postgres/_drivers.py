@@ -21,6 +21,9 @@ class Transaction(Protocol):
     def run_statement(self, statement: Statement) -> object:
         """Return the first value of the result, or None if there is none."""
 
+    def insert_row(self, insert: Statement) -> None:
+        """Add the row of a send, and keep its values out of the text of every statement."""
+
 
 class Driver(Protocol):
     def join_transaction(self, db: Any) -> Transaction:
@@ -36,6 +39,8 @@ class AsyncTransaction(Protocol):
     async def flush_changes(self) -> None: ...
 
     async def run_statement(self, statement: Statement) -> object: ...
+
+    async def insert_row(self, insert: Statement) -> None: ...
 
 
 class AsyncDriver(Protocol):

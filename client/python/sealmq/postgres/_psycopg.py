@@ -28,6 +28,9 @@ class Transaction:
             _await_pipeline(self.db)
             return cursor.fetchall()[0][0] if cursor.description else None
 
+    def insert_row(self, insert: Statement) -> None:
+        self.run_statement(insert)
+
 
 def _await_pipeline(db: psycopg.Connection[Any]) -> None:
     """In pipeline mode, results and the state of the transaction are known only after this."""

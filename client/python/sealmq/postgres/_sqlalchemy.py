@@ -6,14 +6,18 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from typing import Any
 
-from sqlalchemy import Connection, Engine
+from sqlalchemy import Connection, Engine, event
+from sqlalchemy.dialects.postgresql.psycopg2 import PGDialect_psycopg2
+from sqlalchemy.exc import UnboundExecutionError
 from sqlalchemy.orm import Session, scoped_session, sessionmaker
 
 from .._errors import make_config_error
 from ._drivers import make_open_error, make_outside_error, make_type_error, reserving
 from ._statements import Statement
+from ._undecided import watch_send
 
 _DRIVERS = ("psycopg", "psycopg2", "asyncpg")
+_COPY_OPTION = "sealmq_copy"
 
 
 class Transaction:
@@ -22,7 +26,7 @@ class Transaction:
         self._connection = connection
 
     def flush_changes(self) -> None:
-        if isinstance(self.db, Session):
+        if isinstance(self.db, Session) and not self.db._flushing:  # An event of a flush may send.
             self.db.flush()
 
     def run_statement(self, statement: Statement) -> object:
@@ -31,13 +35,50 @@ class Transaction:
         result = self._connection.exec_driver_sql(text, statement.values, {"stream_results": False})
         return result.scalar() if result.returns_rows else None
 
+    def insert_row(self, insert: Statement) -> None:
+        connection = self._connection
+        if connection.dialect.driver == "psycopg2":
+            options = {_COPY_OPTION: insert, "stream_results": False, "no_parameters": False}
+            connection.exec_driver_sql(f"COPY {insert.schema}.outbox FROM STDIN", (), options)
+        else:
+            with _binding_on_server(connection):
+                self.run_statement(insert)
+        watch_send(self.db, connection)
+
+
+@event.listens_for(PGDialect_psycopg2, "do_execute")
+def _copy_row(cursor: Any, statement: str, parameters: object, context: Any) -> bool:
+    """Run a send's COPY in place of `execute`. SQLAlchemy then begins a transaction and treats errors as usual."""
+    insert = context and context.execution_options.get(_COPY_OPTION)
+    if not insert:
+        return False
+    from . import _psycopg2
+
+    _psycopg2.copy_row(cursor, insert)
+    return True
+
+
+@contextmanager
+def _binding_on_server(connection: Connection) -> Iterator[None]:
+    """Set aside a ClientCursor of psycopg 3, which would put the values into the text of the statement."""
+    driver_connection: Any = connection.connection.driver_connection
+    with ExitStack() as stack:
+        if connection.dialect.driver == "psycopg":
+            from psycopg import AsyncClientCursor, AsyncCursor, ClientCursor, Cursor
+
+            own = driver_connection.cursor_factory
+            if isinstance(own, type) and issubclass(own, ClientCursor | AsyncClientCursor):
+                stack.callback(setattr, driver_connection, "cursor_factory", own)
+                driver_connection.cursor_factory = AsyncCursor if connection.dialect.is_async else Cursor
+        yield
+
 
 def join_transaction(db: Any) -> Transaction:
     if isinstance(db, scoped_session):
         db = db()
     if not isinstance(db, Session | Connection):
         raise make_outside_error() if isinstance(db, Engine | sessionmaker) else make_type_error(db)
-    connection = db.connection() if isinstance(db, Session) else db
+    connection = db.connection(bind_arguments={"bind": _find_bind(db)}) if isinstance(db, Session) else db
     _check_dialect(connection)
     if _is_autocommit(connection):
         raise make_outside_error()
@@ -57,7 +98,7 @@ def begin_transaction(db: Any) -> Iterator[Transaction]:
             raise make_type_error(db)
         stack.enter_context(reserving(db))
         # A session would return its own connection to the pool before the autocommit mode could be restored.
-        bind = db.get_bind() if isinstance(db, Session) else db
+        bind = _find_bind(db) if isinstance(db, Session) else db
         if db.in_transaction() or (isinstance(bind, Connection) and bind.in_transaction()):
             raise make_open_error()
         _check_dialect(bind)
@@ -72,6 +113,19 @@ def begin_transaction(db: Any) -> Iterator[Transaction]:
                 afterwards.callback(_set_level, connection, "AUTOCOMMIT")
                 _set_level(connection, connection.default_isolation_level)
             yield Transaction(db, connection)
+
+
+def _find_bind(session: Session) -> Engine | Connection:
+    """Return the session's default engine, or else the only one among its `binds`."""
+    try:
+        return session.get_bind()
+    except UnboundExecutionError:
+        by_class = getattr(session, "binds", None) or getattr(session, "_Session__binds", {})  # It is private in 2.0.
+    binds: set[Engine | Connection] = set(by_class.values())
+    if len(binds) != 1:
+        detail = f"the session has {len(binds)} engines in its binds, and no default one"
+        raise make_config_error(detail, "Give it the engine that has SealMQ's tables as its bind")
+    return binds.pop()
 
 
 def _check_dialect(bind: Engine | Connection) -> None:

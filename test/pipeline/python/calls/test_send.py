@@ -1,24 +1,53 @@
 """The sending call."""
 
 import enum
+import gc
 import json
 import logging
+import os
+import re
 import traceback
 from contextlib import AsyncExitStack, suppress
 from datetime import timedelta
+from pathlib import Path
 
+import psycopg
+import psycopg2.extensions
+import psycopg2.extras
 import pytest
 import sealmq.aio.postgres
 import sealmq.postgres
 import sqlalchemy
 from conftest import enter
 from opentelemetry.sdk.trace import TracerProvider
+from sqlalchemy import event, orm
 
 SECRET = "secret"  # A traceback shows this name, and not the value.
 
 
 class Level(str, enum.Enum):
     HIGH = "high"
+
+
+class Base(orm.DeclarativeBase):
+    pass
+
+
+class Charge(Base):
+    __tablename__ = "charges"
+    id: orm.Mapped[str] = orm.mapped_column(primary_key=True)
+
+
+def read_samples():
+    text = Path(os.environ["MESSAGES"]).read_text()
+    return json.loads(re.sub(r"\{(.)\*(\d+)\}", lambda found: found[1] * int(found[2]), text))
+
+
+def list_losses(caplog):
+    """Return and forget the levels of the reports about sends that nobody has committed or rolled back."""
+    levels = [record.levelname for record in caplog.records if "were not sent" in record.getMessage()]
+    caplog.clear()
+    return levels
 
 
 async def test_text_and_bytes_are_stored_unchanged_and_only_by_a_commit(site, read_value):
@@ -48,7 +77,8 @@ async def test_errors_name_their_cause_and_quote_no_content(site, count_rows, ca
     for expected, statement, changes in [
         ("^bad_request.*destination must be", None, {"destination": "Orders"}),
         ("^bad_request.*ttl must be", None, {"ttl": 1}),
-        ("^bad_request.*cannot store", None, {"delay": 1e18}),
+        ("^bad_request.*delay must be", None, {"delay": 1e308}),
+        ("^bad_request.*constraint", "ALTER TABLE sealmq.outbox ADD CHECK (false)", {}),
         ("^bad_request.*NUL", None, {"headers": {"note": SECRET + "\0"}}),
         ("^bad_request.*Unicode", None, {"body": SECRET + "\ud800"}),
         ("^config.*sealmq outbox init", None, {"schema": "other"}),
@@ -124,3 +154,177 @@ async def test_the_current_trace_continues_as_far_as_there_is_room(site, read_va
         ORDER BY id) FROM sealmq.outbox""")
     current = f"{span.get_span_context().trace_id:032x}"
     assert traces == [current, current, "", "1" * 32, "1" * 32 + "a=b"]
+
+
+async def test_an_invalid_message_leaves_the_transaction_intact(site, count_rows):
+    samples = read_samples()
+
+    async def send_sample(db, sample):
+        times = {name: timedelta(milliseconds=sample[name]) for name in ("delay", "ttl") if name in sample}
+        await site.send(db, **{"destination": "a", "body": ""} | sample | times)
+
+    async with site.transact() as db:
+        for cause, refused in [*samples["refused"].items(), ("body", [{"body": "\ud800"}])]:
+            for sample in refused:
+                with pytest.raises((sealmq.InvalidRequestError, TypeError), match=cause):
+                    await send_sample(db, sample)
+        for sample in samples["accepted"]:
+            await send_sample(db, sample)
+    assert count_rows() == [0, 0, len(samples["accepted"])]
+
+
+async def test_a_send_works_in_another_schema_and_with_version_1(site, read_value):
+    for schema, role in [(os.environ["ODD_SCHEMA"], "NONE"), ("version1", "app")]:
+        async with site.transact() as db:
+            await site.run(db, f"SET LOCAL ROLE {role}")
+            await site.send(db, "z", "", order_key="ä😀", headers={"note": "ä😀"}, schema=schema)
+        table = '"' + schema.replace('"', '""') + '".outbox'
+        texts = read_value(f"DELETE FROM {table} WHERE destination = 'z' RETURNING order_key || (headers->>'note')")
+        assert texts == "ä😀ä😀"
+
+
+async def fail_send(site, statement, logged):
+    """Check the server's log and the error of a send that fails after a statement."""
+    log = Path(os.environ["SERVER_LOG"])
+    start = log.stat().st_size
+    with pytest.raises(Exception) as raised:  # noqa: B017  # Each driver has its own classes.
+        async with site.transact() as db:
+            with suppress(Exception):
+                await site.run(db, statement)
+            await site.send(db, "a", SECRET, headers={"note": SECRET})
+    told = log.read_bytes()[start:].decode()
+    assert logged in told
+    told += "".join(traceback.format_exception(raised.value))
+    assert SECRET not in told and SECRET.encode().hex() not in told
+
+
+async def test_the_server_logs_no_content_of_a_failed_send(site):
+    await fail_send(site, "ALTER TABLE sealmq.outbox RENAME TO absent", '"sealmq.outbox" does not exist')
+    await fail_send(site, "SET LOCAL ROLE pg_monitor", "permission denied")
+    await fail_send(site, "SET TRANSACTION READ ONLY", "read-only transaction")
+    await fail_send(site, "SELECT 1/0", "transaction is aborted")
+    take_next_id = """INSERT INTO sealmq.outbox (id, destination, body) OVERRIDING SYSTEM VALUE
+        SELECT nextval('sealmq.outbox_id_seq') + 1, 'a', ''"""
+    await fail_send(site, take_next_id, "duplicate key")
+
+
+@pytest.mark.only("SQLAlchemy+psycopg, ")
+async def test_a_client_cursor_puts_no_content_into_the_log(site):
+    kind = psycopg.AsyncClientCursor if site.is_async else psycopg.ClientCursor
+    opened = []
+
+    @event.listens_for(getattr(site.plain_engine, "sync_engine", site.plain_engine), "connect")
+    def choose_cursor(_, entry):
+        opened.append(entry.driver_connection)
+        opened[-1].cursor_factory = kind
+
+    await fail_send(site, "SET TRANSACTION READ ONLY", "read-only transaction")
+    assert [connection.cursor_factory for connection in opened] == [kind]
+
+
+@pytest.mark.only("psycopg2, engine")
+async def test_psycopg2_says_where_it_cannot_copy(site, count_rows):
+    with pytest.raises(sealmq.ConfigError, match="row-level security.*psycopg 3"):
+        async with site.transact() as db:
+            await site.run(db, "ALTER TABLE version1.outbox ENABLE ROW LEVEL SECURITY; SET LOCAL ROLE app")
+            await site.send(db, "a", "", schema="version1")
+    psycopg2.extensions.set_wait_callback(psycopg2.extras.wait_select)
+    try:
+        with pytest.raises(sealmq.ConfigError, match="green threads.*psycopg 3"):
+            async with site.transact() as db:
+                await site.send(db, "a", "")
+    finally:
+        psycopg2.extensions.set_wait_callback(None)
+    assert count_rows() == [0, 0, 0]
+
+
+@pytest.mark.only("psycopg2, engine")
+async def test_psycopg2_follows_its_encoding_and_notices_a_lost_connection(site, read_value):
+    with site.pool.connect() as db:
+        db.connection.driver_connection.set_client_encoding("LATIN1")
+        with pytest.raises(sealmq.InvalidRequestError, match="order_key"):
+            await site.send(db, "a", "", order_key="😀")
+        await site.send(db, "a", "", order_key="ä")
+        db.commit()
+        assert read_value("SELECT order_key FROM sealmq.outbox") == "ä"
+        pid = db.connection.driver_connection.info.backend_pid
+        while read_value(f"SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE pid = {pid}"):
+            pass
+        with pytest.raises(sqlalchemy.exc.DBAPIError):
+            await site.send(db, "a", "")
+        assert db.invalidated
+
+
+@pytest.mark.only("SQLAlchemy")
+async def test_a_close_reports_undecided_sends(site, count_rows, caplog):
+    async def follow(steps):
+        """Return the reports of the steps, and the number of all stored rows."""
+        engine = site.plain_engine
+        db = site.make_sessions(engine)() if site.has_sessions else await site.settle(engine.connect())
+        for step in [*steps.split(), "close"]:
+            if step == "send":
+                await site.send(db, "a", "")
+            elif step == "read":
+                await site.run(db, "SELECT 1")
+            elif step == "savepoint":
+                savepoint = await site.settle(db.begin_nested())
+            elif step in ("release", "undo"):
+                await site.settle(savepoint.commit() if step == "release" else savepoint.rollback())
+            else:
+                await site.settle(getattr(db, step)())
+        return list_losses(caplog), count_rows()[2]
+
+    assert await follow("read commit send send") == (["ERROR"], 0)
+    assert await follow("savepoint send release") == (["ERROR"], 0)
+    assert await follow("savepoint send") == (["ERROR"], 0)
+    assert await follow("send savepoint read undo") == (["ERROR"], 0)
+    assert await follow("send rollback") == ([], 0)
+    assert await follow("savepoint send rollback read") == ([], 0)
+    assert await follow("send commit") == ([], 1)
+    assert await follow("savepoint send release commit read") == ([], 2)
+    assert await follow("savepoint send commit") == ([], 3)
+    assert await follow("send commit send") == (["ERROR"], 4)
+    assert await follow("read") == ([], 4)
+    if site.has_sessions:
+        assert await follow("savepoint send undo") == ([], 4)
+
+
+@pytest.mark.only("SQLAlchemy+psycopg, sessionmaker, PgBouncer")
+async def test_a_dropped_session_reports_its_sends_and_a_joined_one_does_not(site, count_rows, caplog):
+    await site.send(site.source(), "a", "dropped")
+    gc.collect()
+    assert list_losses(caplog) == ["ERROR"]
+    for mode, losses in [("rollback_only", []), ("create_savepoint", ["ERROR"])]:
+        with site.pool.begin() as outer, orm.Session(outer, join_transaction_mode=mode) as session:
+            await site.send(session, "a", mode)
+        assert list_losses(caplog) == losses
+    assert count_rows() == [0, 0, 1]
+
+
+@pytest.mark.only("SQLAlchemy", "session")
+@pytest.mark.parametrize("moment", ["before_flush", "after_flush", "after_flush_postexec", "before_commit"])
+async def test_an_event_of_a_flush_can_send(site, count_rows, caplog, moment):
+    db = site.make_sessions(site.plain_engine)()
+
+    @event.listens_for(getattr(db, "sync_session", db), moment, once=True)
+    def announce(session, *_):
+        sealmq.postgres.send(session, "a", "")
+
+    db.add(Charge(id="1"))
+    await site.settle(db.commit())
+    await site.settle(db.close())
+    assert (count_rows(), list_losses(caplog)) == ([0, 1, 1], [])
+
+
+@pytest.mark.only("SQLAlchemy", "session")
+async def test_a_session_with_only_binds_needs_a_single_engine(site, count_rows):
+    async def charge(db):
+        db.add(Charge(id="1"))
+        await site.send(db, "a", "")
+
+    engine = site.plain_engine
+    await site.handle_once(await site.receive(), charge, site.make_sessions(binds={Base: engine, Charge: engine}))
+    several = site.make_sessions(binds={Base: engine, Charge: engine.execution_options(logging_token="other")})
+    with pytest.raises(sealmq.ConfigError, match="2 engines"):
+        await site.send(several(), "a", "")
+    assert count_rows() == [1, 1, 1]

@@ -34,7 +34,7 @@ async def _insert_row(driver: AsyncDriver, db: object, insert: Statement) -> Non
     transaction = await driver.join_transaction(db)
     await transaction.flush_changes()
     with _outbox.explaining_errors():
-        await transaction.run_statement(insert)
+        await transaction.insert_row(insert)
 
 
 @list_options

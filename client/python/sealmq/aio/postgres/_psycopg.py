@@ -27,6 +27,9 @@ class Transaction:
             await _await_pipeline(self.db)
             return (await cursor.fetchall())[0][0] if cursor.description else None
 
+    async def insert_row(self, insert: Statement) -> None:
+        await self.run_statement(insert)
+
 
 async def _await_pipeline(db: psycopg.AsyncConnection[Any]) -> None:
     if db.pgconn.pipeline_status:

@@ -24,6 +24,9 @@ class Transaction:
     async def run_statement(self, statement: Statement) -> object:
         return await self.db.run_sync(lambda _: self._blocking.run_statement(statement))
 
+    async def insert_row(self, insert: Statement) -> None:
+        await self.db.run_sync(lambda _: self._blocking.insert_row(insert))
+
 
 async def join_transaction(db: Any) -> Transaction:
     if isinstance(db, async_scoped_session):
