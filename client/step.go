@@ -27,8 +27,10 @@ func (m *Message) InboxKey() string {
 // InboxToken gives the message an identity that outlasts rekeys and restores: all messages of this sender with the same
 // token have the same [Message.InboxKey] in a mailbox. The token is encrypted, and also acts as the idempotency [Key],
 // with which it cannot be combined. Choose it at random, and store it with the message, as an outbox does.
-func InboxToken(token [16]byte) SendOption {
-	key := envelope.TokenKey(token)
+func InboxToken(token [16]byte) SendOption { return setInboxToken(token, envelope.TokenKey(token)) }
+
+// setInboxToken returns the option for a token, and for the idempotency key that follows from it.
+func setInboxToken(token [16]byte, key string) SendOption {
 	return func(p *Pending) {
 		p.options().token, p.options().tokenKey = token, key
 		if !p.keyed { // Otherwise checkToken refuses the message.

@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
-	"github.com/sealmq/sealmq/client/internal/pace"
 	"github.com/sealmq/sealmq/client/internal/pinstore"
 )
 
@@ -119,37 +118,16 @@ func (c *Client) Subscribers(ctx context.Context, topic string, allowed ...strin
 // skip, with the reasons. If it would skip all, they come with its error.
 func (c *Client) CheckSubscribers(ctx context.Context, topic string, allowed ...string,
 ) (all []Subscriber, skipped []FanoutResult, err error) {
-	if err := c.checkUsable(ctx); err != nil {
-		return nil, nil, err
-	}
-	ctx, stop := pace.WithDeadline(ctx)
-	defer stop()
-	listed, err := c.listSubscribers(ctx, topic)
-	if err != nil {
-		return nil, nil, err
-	}
-	if len(listed.names) == 0 {
-		return nil, nil, c.explainEmptyTopic(topic)
-	}
-	check := &subscribers{c: c, allowed: allowed}
-	for _, name := range listed.names {
-		err := c.retry(ctx, func(ctx context.Context) error {
-			return check.checkListed(ctx, name, listed.byName[name])
-		})
-		switch {
-		case err == nil, errors.Is(err, pinstore.ErrLapsed):
-			all = append(all, Subscriber{name, listed.byName[name].id})
-		case errors.Is(err, pinstore.ErrUnsigned):
-			skipped = append(skipped, FanoutResult{Mailbox: name, Err: err})
-			c.reportSkip(skipped[len(skipped)-1])
-		default:
-			return nil, nil, err
+	matches, err := c.MatchTopic(ctx, topic, allowed...)
+	for _, m := range matches {
+		if m.Err == nil {
+			all = append(all, m.Subscriber)
+			continue
 		}
+		skipped = append(skipped, FanoutResult{Mailbox: m.Mailbox, Err: m.Err})
+		c.reportSkip(skipped[len(skipped)-1])
 	}
-	if len(all) == 0 {
-		return nil, skipped, allSkippedError(skipped)
-	}
-	return all, skipped, nil
+	return all, skipped, err
 }
 
 // allSkippedError returns the error of a topic whose matching mailboxes were all skipped.

@@ -24,6 +24,9 @@ const (
 	labelKeyring    = "sealmq/kept-keys/v1"   // AAD
 	labelFormer     = "sealmq/former-keys/v1" // AAD
 
+	labelDataKey        = "sealmq/data-key/v1" // AAD
+	labelKeptMessageKey = "sealmq/kept-message-key/v1"
+
 	labelMailboxLabels = "sealmq/mailbox-labels/v1"
 
 	labelIdentitySealed = "sealmq/identity-file-sealed/v1" // AAD

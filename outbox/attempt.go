@@ -27,8 +27,9 @@ func (a *attempt) open(tx transaction) error {
 }
 
 // close moves the stored rows of the attempt to outbox_sent, and gives the others its binding.
-func (a *attempt) close(tx transaction, stored []*row, c *client.Client) error {
-	if err := tx.moveToSent(a.destination, stored, c.ClusterTime(), a.listBindingValues()); err != nil {
+func (a *attempt) close(tx transaction, stored []*row, sealed sealedRows, c *client.Client) error {
+	values := append([]any{sealed.contents, sealed.offsets, sealed.key, c.ClusterTime()}, a.listBindingValues()...)
+	if err := tx.moveRows(a.destination, stored, keepSentSQL, 1, values...); err != nil {
 		return err
 	}
 	if len(stored) < len(a.rows) {

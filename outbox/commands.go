@@ -61,11 +61,17 @@ func (d *Database) DescribeRowSecurity(ctx context.Context) (warning string, err
 type Selection struct {
 	Destination string // a mailbox, or a topic with its copies
 	ID          int64
+	OrderKey    string
 }
 
-// selectionSQL selects the rows of a [Selection], whose fields are the first two arguments. For a mailbox, the
+func (s Selection) listArguments(more ...any) []any {
+	return append([]any{s.Destination, s.ID, s.OrderKey}, more...)
+}
+
+// selectionSQL selects the rows of a [Selection], whose fields are the first three arguments. For a mailbox, the
 // planner drops the comparison with the topic, and can use the primary key of outbox.
-const selectionSQL = `($1 = '' OR destination = $1 OR topic = $1 AND $1 ~ '[*>]') AND ($2::bigint = 0 OR id = $2)`
+const selectionSQL = `($1 = '' OR destination = $1 OR topic = $1 AND $1 ~ '[*>]') AND ($2::bigint = 0 OR id = $2)
+	AND ($3 = '' OR order_key = $3)`
 
 // orphanedSQL selects the rows for a mailbox that a lane has found missing or replaced. That includes those which
 // are not held themselves, because they came behind a held row.
@@ -87,10 +93,10 @@ func (d *Database) Retry(ctx context.Context, rows Selection, may Consent) (chan
 		changed, err = tx.exec(`
 			UPDATE {schema}.outbox SET held = false, problem = NULL, problem_detail = NULL,
 				mailbox_id = CASE WHEN `+orphanedSQL+` THEN NULL ELSE mailbox_id END,
-				owner = CASE WHEN NOT $3 THEN owner END, owner_key = CASE WHEN NOT $3 THEN owner_key END,
-				owner_since = CASE WHEN NOT $3 THEN owner_since END
-			WHERE `+selectionSQL+` AND CASE WHEN `+orphanedSQL+` THEN $4 ELSE held OR $3 AND owner IS NOT NULL END`,
-			rows.Destination, rows.ID, may.Owner, may.Mailbox)
+				owner = CASE WHEN NOT $4 THEN owner END, owner_key = CASE WHEN NOT $4 THEN owner_key END,
+				owner_since = CASE WHEN NOT $4 THEN owner_since END
+			WHERE `+selectionSQL+` AND CASE WHEN `+orphanedSQL+` THEN $5 ELSE held OR $4 AND owner IS NOT NULL END`,
+			rows.listArguments(may.Owner, may.Mailbox)...)
 		return err
 	})
 	return changed, err
@@ -100,6 +106,9 @@ func (d *Database) Retry(ctx context.Context, rows Selection, may Consent) (chan
 type Resent struct {
 	Rows  int64
 	Twice int64 // of these, those that a former service has sent
+	// Unreadable counts those that the last relay had no key for, and Expired those whose TTL has passed.
+	Unreadable, Expired int64
+	HasRelay            bool
 	// PrunedUntil is the time until which rows were already pruned, if that is within the chosen period.
 	PrunedUntil time.Time
 }
@@ -115,8 +124,14 @@ func (d *Database) Resend(ctx context.Context, since time.Time, destination stri
 		if err != nil {
 			return err
 		}
-		resent.Twice = former.count
-		resent.Rows, err = tx.moveSentBack(since, destination)
+		resent.Twice, resent.HasRelay = former.count, s.isLeased
+		err = tx.queryRow(`SELECT count(*) FILTER (WHERE data_key IS NOT NULL AND data_key NOT IN (`+openKeysSQL+`)),
+			count(*) FILTER (WHERE `+ttlLeftSQL+` <= 0) FROM {schema}.outbox_sent WHERE `+keptSinceSQL,
+			since, destination).Scan(&resent.Unreadable, &resent.Expired)
+		if err != nil {
+			return err
+		}
+		resent.Rows, err = tx.moveSentBack(since, destination, true)
 		if err != nil || former.count == 0 {
 			return err
 		}
@@ -139,10 +154,14 @@ func (t transaction) narrowLoss(s *state) error {
 	return err
 }
 
-// AcceptLoss clears the loss that [Status] reports, and returns it. It is zero if there was none.
+// AcceptLoss clears the losses that [Status] reports. It returns their period, which is zero if there was none.
 func (d *Database) AcceptLoss(ctx context.Context) (loss Period, err error) {
 	err = d.command(ctx, func(_ transaction, s *state) error {
-		loss, s.history.Loss = s.history.Loss, Period{}
+		loss = s.history.Loss
+		for _, skip := range s.history.Skipped {
+			loss = loss.extend(Period{skip.From, skip.Until})
+		}
+		s.history.Loss, s.history.Skipped = Period{}, nil
 		return nil
 	})
 	return loss, err

@@ -19,7 +19,7 @@ func (d *Database) Drop(ctx context.Context, rows Selection, onlyHeld bool) (n D
 	if onlyHeld {
 		err = d.command(ctx, func(tx transaction, _ *state) (err error) {
 			n.Waiting, err = tx.exec(`DELETE FROM {schema}.outbox WHERE `+selectionSQL+` AND (held OR `+orphanedSQL+`)`,
-				rows.Destination, rows.ID)
+				rows.listArguments()...)
 			return err
 		})
 		return n, err
@@ -32,18 +32,18 @@ func (d *Database) Drop(ctx context.Context, rows Selection, onlyHeld bool) (n D
 	}
 	var rest Dropped
 	err = d.command(ctx, func(tx transaction, s *state) (err error) {
-		if rows.ID == 0 {
+		if rows.ID == 0 && rows.OrderKey == "" {
 			delete(s.history.Skipped, rows.Destination)
 			delete(s.history.Troubles, rows.Destination)
 		}
-		rest.Waiting, err = tx.exec(`DELETE FROM {schema}.outbox WHERE `+selectionSQL, rows.Destination, rows.ID)
+		rest.Waiting, err = tx.exec(`DELETE FROM {schema}.outbox WHERE `+selectionSQL, rows.listArguments()...)
 		if err != nil {
 			return err
 		}
 		if rest.Sent, err = tx.dropSent(rows, recent); err != nil {
 			return err
 		}
-		return tx.checkKeptRowsAreGone(selectionSQL+` AND sent_at >= $3`, rows.Destination, rows.ID, recent)
+		return tx.checkKeptRowsAreGone(selectionSQL+` AND sent_at >= $4`, rows.listArguments(recent)...)
 	})
 	return Dropped{n.Waiting + rest.Waiting, n.Sent + rest.Sent}, err
 }
@@ -58,7 +58,7 @@ func (d *Database) dropWithoutLock(ctx context.Context, rows Selection) (n Dropp
 		recent = s.now.Add(-RepairMargin)
 		n.Waiting, err = tx.exec(`DELETE FROM {schema}.outbox WHERE ctid = ANY (ARRAY (
 			SELECT ctid FROM {schema}.outbox WHERE `+selectionSQL+` AND NOT held FOR UPDATE SKIP LOCKED
-		))`, rows.Destination, rows.ID)
+		))`, rows.listArguments()...)
 		return err
 	})
 	if err != nil {
@@ -68,28 +68,30 @@ func (d *Database) dropWithoutLock(ctx context.Context, rows Selection) (n Dropp
 		if n.Sent, err = tx.dropSent(rows, time.Time{}); err != nil {
 			return err
 		}
-		return tx.checkKeptRowsAreGone(selectionSQL+` AND sent_at < $3`, rows.Destination, rows.ID, recent)
+		return tx.checkKeptRowsAreGone(selectionSQL+` AND sent_at < $4`, rows.listArguments(recent)...)
 	})
 	return n, recent, err
 }
 
 func (t transaction) dropSent(rows Selection, since time.Time) (int64, error) {
-	return t.exec(`DELETE FROM {schema}.outbox_sent WHERE `+selectionSQL+` AND sent_at >= $3`,
-		rows.Destination, rows.ID, since)
+	return t.exec(`DELETE FROM {schema}.outbox_sent WHERE `+selectionSQL+` AND sent_at >= $4`,
+		rows.listArguments(since)...)
 }
 
 // ListMatching returns the destinations that match a pattern and have waiting or kept rows, sorted by name. A narrower
-// topic matches too. For the name of a mailbox, it returns nothing.
-func (d *Database) ListMatching(ctx context.Context, pattern string) (names []string, err error) {
+// topic matches too. For the name of a mailbox, it returns nothing. Unless orderKey is empty, only its rows count.
+func (d *Database) ListMatching(ctx context.Context, pattern, orderKey string) (names []string, err error) {
 	wildcard := strings.IndexAny(pattern, "*>")
 	if wildcard < 0 {
 		return nil, nil
 	}
 	err = d.runLongWork(ctx, func(tx transaction) (err error) {
 		names, err = pgx.CollectRows(tx.query(`
-			SELECT destination FROM {schema}.outbox WHERE starts_with(destination, $1) UNION
-			SELECT destination FROM {schema}.outbox_sent WHERE starts_with(destination, $1) ORDER BY destination`,
-			pattern[:wildcard]), pgx.RowTo[string])
+			SELECT DISTINCT destination FROM (
+				SELECT destination, order_key FROM {schema}.outbox UNION ALL
+				SELECT destination, order_key FROM {schema}.outbox_sent
+			) AS all_rows WHERE starts_with(destination, $1) AND ($2 = '' OR order_key = $2) ORDER BY destination`,
+			pattern[:wildcard], orderKey), pgx.RowTo[string])
 		return err
 	})
 	return slices.DeleteFunc(names, func(name string) bool { return !wire.Matches(pattern, name) }), err

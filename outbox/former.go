@@ -9,7 +9,7 @@ import (
 // present service repeats it. Only a person may cause that, and learns how many rows it concerns.
 
 // formerServices is the key under which history.Left has the time until which former services have sent. It is no
-// incarnation. A relay of 0.6.0 keeps this entry, whereas it would drop a field that it does not know.
+// incarnation.
 const formerServices = math.MaxUint64
 
 // findFormerEnd returns the newest sent_at of a former service's row, or zero.
@@ -61,7 +61,7 @@ func (t transaction) countTwice(h *history, since time.Time) (twice int64, err e
 	if h.Offered.Service != h.Target.Service {
 		repeated.Until = endOfTime
 		// These rows wait, but the former service may have sent them already.
-		err := t.queryRow(`SELECT count(*) FROM {schema}.outbox WHERE owner IS NOT NULL
+		err := t.queryRow(`SELECT count(*) FROM {schema}.outbox WHERE owner IS NOT NULL AND untitled_since IS NULL
 			OR (destination, id) IN (SELECT destination, unnest(ids) FROM {schema}.outbox_attempts)`).Scan(&twice)
 		if err != nil {
 			return 0, err

@@ -56,17 +56,11 @@ func TestRestoreRepeatsNoRowOfAFormerServiceUnasked(t *testing.T) {
 	Try(s.AcceptTarget(ctx, time.Time{})).In(t)
 	s.insert("box", "b1")
 	s.awaitBacklog("")
-	keepReleasedFields := func() {
-		s.exec(`UPDATE {schema}.outbox_state SET history = (SELECT jsonb_object_agg(key, value) FROM jsonb_each(history)
-			WHERE key IN ('target', 'left', 'offered', 'repair', 'loss'))`)
-	}
-	keepReleasedFields()
 
 	s.restore(backup)
 	s.startRelay()
 	s.expect("box", "b1")
 	s.awaitBacklog("")
-	keepReleasedFields()
 	status := s.status()
 	if status.Lacking != 2 || status.IsPruned || status.Repair.Rows != 1 || status.Loss == (Period{}) {
 		t.Fatalf("%+v", status)
@@ -92,7 +86,7 @@ func TestResendLeavesTheLossOfPrunedRows(t *testing.T) {
 	s.restore(backup)
 	s.startRelay()
 	Eventually(t, "the repair", func() bool { return s.status().Lacking == 2 })
-	s.exec(`WITH pruned AS (DELETE FROM {schema}.outbox_sent WHERE body = 'a1' RETURNING sent_at)
+	s.exec(`WITH pruned AS (DELETE FROM {schema}.outbox_sent WHERE id = 1 RETURNING sent_at)
 		UPDATE {schema}.outbox_state SET pruned_until = (SELECT sent_at FROM pruned)`)
 	Try(s.Resend(ctx, time.Now().Add(-time.Hour), "")).In(t)
 	s.expect("box", "a2")

@@ -58,8 +58,9 @@ type lane struct {
 	running bool
 	news    span // from the polls since the lane last looked
 
-	rest  span // may have rows to send
-	limit int  // of the next batch's rows
+	rest  span  // may have rows to send
+	limit int   // of the next batch's rows
+	bytes int64 // of the term's memory, which the present batch has taken
 	pause time.Duration
 	shown string // the detail of the last stall that the lane has stored
 
@@ -73,9 +74,7 @@ type lane struct {
 	isClosing atomic.Bool
 
 	// Of a topic:
-	missing       map[string][]byte // see loadMissingSubscribers
-	storedSkips   []string
-	skipsStoredAt time.Time
+	missing map[string][]byte // see loadMissingSubscribers
 }
 
 // A stall is a reason why a row, and with it its whole lane, must try again later.
@@ -148,19 +147,24 @@ func (l *lane) relayBatch() error {
 	if err := l.memory.Acquire(l.stopping, most); err != nil {
 		return err
 	}
+	l.bytes = most
+	defer func() { l.memory.Release(l.bytes) }()
 	rows, err := l.readBatch()
-	var bytes int64
-	for _, r := range rows {
-		bytes = min(bytes+int64(len(r.body)+len(r.headers)+rowOverheadBytes), most)
-	}
-	l.memory.Release(most - bytes)
-	defer l.memory.Release(bytes)
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
-	case len(rows) == 0:
+	} else if len(rows) == 0 {
 		l.rest = span{}
 		return nil
+	}
+	rows, err = l.openRows(rows)
+	l.bytes = 0
+	for _, r := range rows {
+		l.bytes = min(l.bytes+int64(len(r.body)+len(r.headers)+rowOverheadBytes), most)
+	}
+	l.memory.Release(most - l.bytes)
+	switch {
+	case len(rows) == 0:
+		return err
 	case slices.ContainsFunc(rows, (*row).hasExpired):
 		return l.setAsideExpired(slices.DeleteFunc(rows, func(r *row) bool { return !r.hasExpired() }))
 	case strings.ContainsAny(l.destination, "*>"):
@@ -181,7 +185,8 @@ func (l *lane) restArguments(more ...any) []any {
 const readBatchSQL = `
 	SELECT ` + rowColumns + ` FROM (
 		SELECT *, sum(octet_length(body)) OVER (ORDER BY id ROWS UNBOUNDED PRECEDING) AS bytes FROM (
-			SELECT * FROM {schema}.outbox AS o WHERE ` + spanSQL + ` AND NOT held AND NOT id > ANY (
+			SELECT *, xmin AS version FROM {schema}.outbox AS o
+			WHERE ` + spanSQL + ` AND NOT held AND ` + isReadableSQL + ` AND NOT id > ANY (
 				SELECT id FROM {schema}.outbox WHERE held AND destination || ' ' || coalesce(order_key, '')
 					BETWEEN o.destination || CASE WHEN $5 THEN ' ' ELSE ' ' || o.order_key END
 					AND o.destination || CASE WHEN $5 THEN '!' ELSE ' ' || o.order_key END
@@ -211,7 +216,9 @@ func (l *lane) advancePast(r *row) {
 
 func (l *lane) setAsideExpired(rows []*row) error {
 	now := l.client.ClusterTime()
-	err := l.write(func(tx transaction) error { return tx.moveToSent(l.destination, rows, now, nil) })
+	err := l.write(func(tx transaction) error {
+		return tx.moveRows(l.destination, rows, keepExpiredSQL+`greatest($5, now()) FROM moved`, 1, now)
+	})
 	if err != nil {
 		return err
 	}

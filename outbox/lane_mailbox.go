@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -34,7 +35,10 @@ func (l *lane) sendToMailbox(rows []*row) error {
 	if l.binding == nil || time.Since(l.boundAt) > bindingFresh || !l.fitsBinding(rows[0]) {
 		return l.renewBinding(rows[0])
 	}
-	if i := slices.IndexFunc(rows, func(r *row) bool { return !l.fitsBinding(r) }); i > 0 {
+	if rows[0].isUntitled {
+		return l.admitCopies(rows[0])
+	}
+	if i := slices.IndexFunc(rows, func(r *row) bool { return !l.fitsBinding(r) || r.isUntitled }); i > 0 {
 		rows = rows[:i]
 	}
 	rows, err := l.checkOwners(rows)
@@ -53,14 +57,14 @@ func (l *lane) sendToMailbox(rows []*row) error {
 	// The next batch need not wait for the database. If this fails, the next term sends the rows again.
 	l.advancePast(rows[len(rows)-1])
 	l.closed = rows[len(rows)-1].id
-	for _, r := range rows {
-		r.body, r.headers = nil, nil
-	}
+	bytes := l.bytes // The rows keep their memory until they are moved.
+	l.bytes = 0
 	l.closing.Add(1)
 	l.isClosing.Store(true)
 	l.sending.Go(func() {
 		defer l.closing.Done()
 		defer l.isClosing.Store(false)
+		defer l.memory.Release(bytes)
 		if err := l.recordResults(a, results); err != nil {
 			l.end(err)
 		}
@@ -84,7 +88,7 @@ func (l *lane) renewBinding(next *row) (err error) {
 	case errors.Is(err, client.CodeNotFound) && next.mailboxID != nil:
 		return l.holdForOtherMailbox(nil, problemMissing, "the mailbox was deleted, or is newer than a restored backup")
 	case err != nil:
-		return &stall{next, err}
+		return stallFor(next, err)
 	}
 	l.strict = l.binding.Strict
 	if l.fitsBinding(next) {
@@ -93,20 +97,30 @@ func (l *lane) renewBinding(next *row) (err error) {
 	return l.holdForOtherMailbox(l.binding.MailboxID[:], problemReplaced, "another mailbox has taken this name")
 }
 
+// otherMailboxSQL selects the rows of a span that were meant for a mailbox other than $5. The span is older than the
+// lookup, so it has no rows for an even newer mailbox.
+const otherMailboxSQL = spanSQL + ` AND NOT held AND mailbox_id IS NOT NULL AND mailbox_id IS DISTINCT FROM $5
+	AND ` + isReadableSQL
+
 // holdForOtherMailbox holds the lane's rows that were meant for a mailbox other than the present one, which may be nil.
-// The span is older than the lookup, so it has no rows for an even newer mailbox.
 func (l *lane) holdForOtherMailbox(present []byte, problem, detail string) error {
-	const others = spanSQL + ` AND NOT held AND mailbox_id IS NOT NULL AND mailbox_id IS DISTINCT FROM $5`
-	var held int64
+	l.closing.Wait()
+	var dropped, held int64
 	err := l.write(func(tx transaction) (err error) {
-		held, err = tx.exec(`UPDATE {schema}.outbox SET held = true, problem = $6, problem_detail = $7 WHERE `+others,
-			l.restArguments(present, problem, detail)...)
+		if dropped, err = l.dropUntitledCopies(tx, present); err != nil {
+			return err
+		}
+		held, err = tx.exec(`UPDATE {schema}.outbox SET held = true, problem = $6, problem_detail = $7
+			WHERE `+otherMailboxSQL, l.restArguments(present, problem, detail)...)
 		if err != nil {
 			return err
 		}
-		return tx.checkNoneLeft(errNotUpdated, `{schema}.outbox WHERE `+others, l.restArguments(present)...)
+		return tx.checkNoneLeft(errNotUpdated, `{schema}.outbox WHERE `+otherMailboxSQL, l.restArguments(present)...)
 	})
-	if err == nil {
+	if err == nil && dropped > 0 {
+		l.Log.Info("dropped the copies that waited for the title of a deleted mailbox", "rows", dropped)
+	}
+	if err == nil && held > 0 {
 		l.reportHeld(held, problem)
 	}
 	return err
@@ -127,11 +141,7 @@ func (l *lane) checkOwners(rows []*row) ([]*row, error) {
 		if r.owner.Name == "" || i > 0 && r.owner == rows[i-1].owner {
 			continue
 		}
-		err := l.binding.CheckHeirOf(ctx, r.owner)
-		if errors.Is(err, client.CodeKeyChanged) {
-			p := fail.Explain(err)
-			err = &fail.Error{Code: ProblemOtherOwner, Message: p.Message, Hint: p.Hint}
-		}
+		err := l.checkOwner(ctx, r.owner)
 		if err != nil && i == 0 {
 			return nil, &stall{r, err}
 		} else if err != nil {
@@ -139,6 +149,24 @@ func (l *lane) checkOwners(rows []*row) ([]*row, error) {
 		}
 	}
 	return rows, nil
+}
+
+// checkOwner compares the binding's owner with the first one of a row. That has only a name if it had no title, because
+// nobody had vouched for its key.
+func (l *lane) checkOwner(ctx context.Context, first client.BoundOwner) error {
+	if first.Key == [32]byte{} {
+		if first.Name == l.binding.Owner.Name {
+			return nil
+		}
+		return &fail.Error{Code: ProblemOtherOwner, Message: fmt.Sprintf(
+			"the copy was made for %q, but the mailbox now belongs to %q", first.Name, l.binding.Owner.Name)}
+	}
+	err := l.binding.CheckHeirOf(ctx, first)
+	if errors.Is(err, client.CodeKeyChanged) {
+		p := fail.Explain(err)
+		return &fail.Error{Code: ProblemOtherOwner, Message: p.Message, Hint: p.Hint}
+	}
+	return err
 }
 
 // A result is the outcome of a row's send.
@@ -193,7 +221,7 @@ func stallsLane(err error) bool {
 	return err != nil && !holdsRow(err) && !errors.Is(err, client.CodePredecessorFailed)
 }
 
-// recordResults moves the stored rows to outbox_sent, and holds the hopeless ones.
+// recordResults moves the stored rows to outbox_sent in encrypted form, and holds the hopeless ones.
 func (l *lane) recordResults(a *attempt, results []result) error {
 	rows := a.rows
 	var stored []*row
@@ -206,8 +234,12 @@ func (l *lane) recordResults(a *attempt, results []result) error {
 			duplicates++
 		}
 	}
+	sealed, err := l.keys.sealRows(stored, l.destination)
+	if err != nil {
+		return err
+	}
 	held := map[string]int64{}
-	err := l.write(func(tx transaction) error {
+	err = l.write(func(tx transaction) error {
 		clear(held)
 		for i, result := range results {
 			if !holdsRow(result.err) {
@@ -219,7 +251,7 @@ func (l *lane) recordResults(a *attempt, results []result) error {
 			code, _ := describeProblem(result.err)
 			held[code]++
 		}
-		return a.close(tx, stored, l.client)
+		return a.close(tx, stored, sealed, l.client)
 	})
 	if err != nil {
 		return err

@@ -4,7 +4,6 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -22,7 +21,7 @@ const (
 // restore has undone thus misses no later row.
 func (t *term) loadMissingSubscribers(tx transaction) error {
 	rows := tx.query(`SELECT DISTINCT ON (topic, destination) topic, destination, mailbox_id
-		FROM {schema}.outbox WHERE topic IS NOT NULL AND created_at < $1`, t.repairedAt)
+		FROM {schema}.outbox WHERE topic IS NOT NULL AND untitled_since IS NULL AND created_at < $1`, t.repairedAt)
 	var topic, mailbox string
 	var id []byte
 	_, err := pgx.ForEachRow(rows, []any{&topic, &mailbox, &id}, func() error {
@@ -38,14 +37,30 @@ func (t *term) loadMissingSubscribers(tx transaction) error {
 	return err
 }
 
-// copyToSubscribers replaces the leading rows of a topic by a copy for each subscriber. The copies keep the number and
-// the token, and their lanes check each owner. The rows were read before the listing, so no subscriber misses one.
+// insertCopiesSQL makes the copies of moved rows. $8 and $9 are the names and IDs of the subscribers. $10 to $13 are
+// those of the mailboxes without a title, their owners and the causes. Their copies are encrypted with the key $7.
+const insertCopiesSQL = `
+	INSERT INTO {schema}.outbox (destination, mailbox_id, topic, ` + readableColumns + `,
+		body, content_type, headers, traceparent, tracestate, data_key, owner, untitled_since, problem, problem_detail)
+	OVERRIDING SYSTEM VALUE
+	SELECT s.name, s.mailbox_id, $1, ` + readableColumns + `,
+		body, content_type, headers, traceparent, tracestate, NULL, NULL, NULL, NULL, NULL
+	FROM moved, unnest($8::text[], $9::bytea[]) AS s (name, mailbox_id)
+	UNION ALL
+	SELECT s.name, s.mailbox_id, $1, ` + readableColumns + `,
+		` + sealedBodySQL + `, NULL, NULL, NULL, NULL, $7::integer, s.owner, now(), '` + problemNoTitle + `', s.cause
+	FROM moved, unnest($10::text[], $11::bytea[], $12::text[], $13::text[]) AS s (name, mailbox_id, owner, cause)`
+
+// copyToSubscribers replaces the leading rows of a topic by a copy for each matching mailbox. The copies keep the
+// number and the token, and their lanes check each owner. The rows were read before the listing, so no subscriber
+// misses one.
 func (l *lane) copyToSubscribers(rows []*row) error {
 	ctx, stop := context.WithTimeout(l.stopping, requestTimeout)
 	defer stop()
-	listed, skipped, err := l.client.CheckSubscribers(ctx, l.destination, l.Owners...)
-	if l.RequireAll && len(skipped) > 0 {
-		err = explainSkipped(skipped)
+	listed, err := l.client.MatchTopic(ctx, l.destination, l.Owners...)
+	untitled := slices.DeleteFunc(slices.Clone(listed), func(m client.Match) bool { return m.Err == nil })
+	if l.RequireAll && len(untitled) > 0 {
+		err = explainSkipped(untitled)
 	}
 	if err != nil {
 		return &stall{rows[0], err}
@@ -56,55 +71,55 @@ func (l *lane) copyToSubscribers(rows []*row) error {
 	if err != nil {
 		return err
 	}
-	skipped = slices.DeleteFunc(skipped, func(s client.FanoutResult) bool {
-		return slices.Contains(mailboxes, s.Mailbox)
-	})
-	mustStoreSkips := len(skipped) > 0 && !l.areSkipsStored(skipped)
-	bytes := 0
+	each, bytes := len(mailboxes)+len(untitled), 0
 	for i, r := range rows {
-		if bytes += len(r.body) * len(mailboxes); i > 0 && (bytes > maxCopyBytes || i*len(mailboxes) >= maxCopies) {
+		if bytes += len(r.body) * each; i > 0 && (bytes > maxCopyBytes || i*each >= maxCopies) {
 			rows = rows[:i]
 			break
 		}
 	}
-	err = l.write(func(tx transaction) error {
-		if len(rows[0].body)*len(mailboxes) > maxCopyBytes {
-			tx.timeout.Stop()
-		}
-		copies, err := tx.exec(`
-			WITH copied AS (DELETE FROM {schema}.outbox WHERE `+chosenRowsSQL+` RETURNING *)
-			INSERT INTO {schema}.outbox (destination, mailbox_id, topic, id, token, created_at, task, `+contentColumns+`)
-			OVERRIDING SYSTEM VALUE SELECT s.name, s.mailbox_id, $1, id, token, created_at, task, `+contentColumns+`
-			FROM copied, unnest($4::text[], $5::bytea[]) AS s (name, mailbox_id)`,
-			chooseRows(l.destination, rows, mailboxes, ids)...)
-		if err == nil && copies < int64(len(rows)*len(mailboxes)) {
-			err = tx.checkRowsAreGone(l.destination, rows)
-		}
-		if err != nil || !mustStoreSkips {
+	isLarge := len(rows[0].body)*each > maxCopyBytes
+	var sealed sealedRows
+	if len(untitled) > 0 {
+		if sealed, err = l.keys.sealRows(rows, l.destination); err != nil {
 			return err
 		}
-		return tx.updateHistory(func(s *state) bool {
-			s.addSkips(l.destination, skipped)
-			return true
-		})
+	}
+	values := append([]any{sealed.contents, sealed.offsets, sealed.key, mailboxes, ids}, listMatchValues(untitled)...)
+	err = l.write(func(tx transaction) error {
+		if isLarge {
+			tx.timeout.Stop()
+		}
+		return tx.moveRows(l.destination, rows, insertCopiesSQL, each, values...)
 	})
 	if err != nil {
 		return err
 	}
-	if mustStoreSkips {
-		l.storedSkips, l.skipsStoredAt = listMailboxes(skipped), time.Now()
-	}
-	l.metrics.skipped.Add(float64(len(rows) * len(skipped)))
+	l.metrics.skipped.Add(float64(len(rows) * len(untitled)))
 	l.advancePast(rows[len(rows)-1])
-	l.limit = min(l.limit, max(maxCopies/len(mailboxes), minBatchRows))
+	l.limit = min(l.limit, max(maxCopies/each, minBatchRows))
 	return nil
 }
 
-// addMissingSubscribers returns the names and IDs of the mailboxes that get copies.
-func (l *lane) addMissingSubscribers(listed []client.Subscriber) (mailboxes []string, ids [][]byte, err error) {
-	for _, s := range listed {
-		delete(l.missing, s.Mailbox)
-		mailboxes, ids = append(mailboxes, s.Mailbox), append(ids, s.ID[:])
+// listMatchValues returns the names, the IDs and the owners of mailboxes without a title, and the causes.
+func listMatchValues(untitled []client.Match) []any {
+	var names, owners, causes []string
+	var ids [][]byte
+	for _, m := range untitled {
+		_, cause := describeProblem(m.Err)
+		names, ids = append(names, m.Mailbox), append(ids, m.ID[:])
+		owners, causes = append(owners, m.Owner), append(causes, cause)
+	}
+	return []any{names, ids, owners, causes}
+}
+
+// addMissingSubscribers returns the names and IDs of the mailboxes that get copies and need not wait for a title.
+func (l *lane) addMissingSubscribers(listed []client.Match) (mailboxes []string, ids [][]byte, err error) {
+	for _, m := range listed {
+		delete(l.missing, m.Mailbox)
+		if m.Err == nil {
+			mailboxes, ids = append(mailboxes, m.Mailbox), append(ids, m.ID[:])
+		}
 	}
 	if len(l.missing) == 0 {
 		return mailboxes, ids, nil

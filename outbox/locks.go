@@ -8,7 +8,7 @@ import (
 )
 
 // relayTables are the tables that a relay reads and writes.
-var relayTables = []string{"outbox", "outbox_sent", "outbox_attempts", "outbox_state"}
+var relayTables = []string{"outbox", "outbox_sent", "outbox_attempts", "outbox_state", "outbox_keys"}
 
 // writeLocksSQL selects the locks that other transactions have on the tables $2 of the schema $1, except for reading.
 // Whoever has locked a row also has such a lock on its table.

@@ -35,7 +35,7 @@ func newMetrics(db *Database) *metrics {
 			Name: "sealmq_outbox_repairs_total", Help: "Restores that this relay has repaired.",
 		}),
 		skipped: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "sealmq_outbox_skipped_copies_total", Help: "Copies of topics' rows that subscribers have not got.",
+			Name: "sealmq_outbox_skipped_copies_total", Help: "Copies of topics' rows that had to wait for a title.",
 		}),
 		active: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "sealmq_outbox_active", Help: "1 if this relay holds the lease.",
@@ -91,7 +91,7 @@ func (c *statusCollector) Collect(to chan<- prometheus.Metric) {
 		return
 	}
 	s, unaccepted := &c.status, 0.0
-	if !s.Loss.Until.IsZero() || s.Offered != (Target{}) {
+	if !s.Loss.Until.IsZero() || len(s.Skipped) > 0 || s.Offered != (Target{}) {
 		unaccepted = 1
 	}
 	report(databaseUpDesc, 1)

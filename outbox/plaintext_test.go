@@ -50,10 +50,10 @@ func TestSentRowGoesWhenItsTTLHasPassed(t *testing.T) {
 		Eventually(t, "the deletion", func() bool { return s.count("{schema}.outbox_sent") == left })
 		Eventually(t, "the start of the next scan", func() bool {
 			return s.count(`{schema}.outbox_state, {schema}.outbox_sent
-				WHERE body = 'order' AND (history ->> 'scrubbed_until')::timestamptz >= sent_at`) == 1
+				WHERE ttl IS NULL AND (history ->> 'scrubbed_until')::timestamptz >= sent_at`) == 1
 		})
 	}
-	if s.count("{schema}.outbox_sent WHERE body = 'order'") != 1 ||
+	if s.count("{schema}.outbox_sent WHERE ttl IS NULL") != 1 ||
 		s.count("{schema}.outbox_state WHERE pruned_until IS NULL") != 1 {
 		t.Error("a row without a TTL is gone, or a restore would report a loss")
 	}
@@ -97,7 +97,8 @@ func TestDropOfATopicNamesTheRowsThatItLeaves(t *testing.T) {
 	s.awaitBacklog("")
 	s.relay.stop()
 	s.insert("a.p1.*", "1")
-	n, left := Try(s.Drop(ctx, Selection{Destination: "a.p1.>"}, false)).In(t), Try(s.ListMatching(ctx, "a.p1.>")).In(t)
+	n := Try(s.Drop(ctx, Selection{Destination: "a.p1.>"}, false)).In(t)
+	left := Try(s.ListMatching(ctx, "a.p1.>", "")).In(t)
 	if n != (Dropped{Sent: 2}) || !slices.Equal(left, []string{"a.p1.*", "a.p1.results"}) {
 		t.Errorf("%+v are dropped, and %v left", n, left)
 	}

@@ -36,7 +36,8 @@ const restrictionsSQL = `
 			)
 		) AS effect (is_open, is_total, policies)
 	WHERE relnamespace = to_regnamespace($1) AND relname = ANY ($2) AND row_security_active(pg_class.oid)
-		AND (relname, command) NOT IN (('outbox_state', 'd'), ('outbox_attempts', 'w')) AND is_open IS NOT TRUE
+		AND (relname, command) NOT IN (('outbox_state', 'd'), ('outbox_attempts', 'w'), ('outbox_keys', 'd'))
+		AND is_open IS NOT TRUE
 	ORDER BY relname, command <> 'r', command`
 
 func (t transaction) listRestrictions() ([]restriction, error) {

@@ -73,6 +73,9 @@ func (t *term) adoptRows() error {
 		if err := tx.closeAttempts(""); err != nil {
 			return err
 		}
+		if err := t.releaseReadableRows(tx); err != nil {
+			return err
+		}
 		return t.loadMissingSubscribers(tx)
 	})
 }

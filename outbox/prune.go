@@ -21,7 +21,7 @@ func (t *term) keepPruning() {
 	for t.stopping.Err() == nil {
 		err := t.expireStuckRows()
 		if !errors.Is(err, errTermEnded) {
-			err = errors.Join(err, t.pruneSentRows(&from), t.pruneSkips(), t.scrubKeptRows())
+			err = errors.Join(err, t.giveUpRows(), t.pruneSentRows(&from), t.scrubKeptRows())
 		}
 		if t.stopping.Err() != nil {
 			return
@@ -54,13 +54,6 @@ func (t *term) pruneSentRows(from *time.Time) error {
 		}
 	}
 	return nil
-}
-
-// pruneSkips forgets the subscribers that were last skipped before Keep.
-func (t *term) pruneSkips() error {
-	return t.write(func(tx transaction) error {
-		return tx.updateHistory(func(s *state) bool { return s.history.forgetSkips(s.now.Add(-t.Keep)) })
-	})
 }
 
 // pruneBatch deletes the oldest sent rows, and advances from. Both the cluster's clock and the database's must find a

@@ -42,10 +42,12 @@ type Config struct {
 	Keep   time.Duration // how long sent rows stay
 	Lease  time.Duration // how long a dead replica keeps the others waiting
 	Poll   time.Duration // a fixed pause between two polls; zero lets the relay wait in the database
-	Owners []string      // subscribers that must not be skipped; see [client.AllowOwners]
-	// RequireAll makes a topic's row wait instead of skipping a subscriber.
+	Owners []string      // subscribers that need no title; see [client.AllowOwners]
+	// RequireAll makes a topic's row wait for a subscriber without a title, and not only that subscriber's copy.
 	RequireAll bool
-	Log        *slog.Logger
+	// FormerCredentials are the paths of credentials files whose keys may open kept rows.
+	FormerCredentials []string
+	Log               *slog.Logger
 }
 
 // Relay sends the rows of an outbox. Of all relays of one outbox, only the holder of the lease does.
@@ -176,10 +178,14 @@ func (r *Relay) beginTerm(ctx context.Context) (*term, error) {
 		s, err := tx.readState(`WHERE holder IS NULL OR holder = $1
 			OR lease_until NOT BETWEEN clock_timestamp() AND clock_timestamp() + $2 FOR UPDATE`,
 			r.id, 2*MaxLease)
-		if errors.Is(err, pgx.ErrNoRows) {
-			return checkStandby(tx, target)
-		} else if err != nil {
+		isStandby := errors.Is(err, pgx.ErrNoRows)
+		if err != nil && !isStandby {
 			return err
+		}
+		if err := r.checkCredentials(tx); err != nil {
+			return err
+		} else if isStandby {
+			return checkStandby(tx, target)
 		}
 		before = s.history
 		s.history.forgetTroublesOfTerm()
@@ -189,6 +195,9 @@ func (r *Relay) beginTerm(ctx context.Context) (*term, error) {
 		after = s.history
 		if !mayRelay {
 			_, err = tx.exec(`UPDATE {schema}.outbox_state SET history = $1`, after)
+			return err
+		}
+		if t.keys, err = r.loadKeys(tx); err != nil {
 			return err
 		}
 		return tx.queryRow(`UPDATE {schema}.outbox_state
@@ -207,7 +216,7 @@ func (r *Relay) beginTerm(ctx context.Context) (*term, error) {
 	case !after.Repair.At.Equal(before.Repair.At):
 		r.reportRepair(after)
 	}
-	t.repairedAt = after.Repair.At
+	t.repairedAt, t.areKeptRowsSealed = after.Repair.At, after.AreKeptRowsSealed
 	return t, nil
 }
 

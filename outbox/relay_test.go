@@ -279,9 +279,35 @@ func TestResendAndDrop(t *testing.T) {
 	Try(s.Resend(ctx, time.Now().Add(-2*time.Hour), "t.>")).In(t)
 	s.startRelay()
 	s.awaitBacklog("")
-	Eventually(t, "the duplicates", func() bool {
-		return strings.Contains(fetch(s.relay.Relay, "/metrics").Body.String(), `{outcome="duplicate"} 2`)
-	})
+	s.expect("t.two", "a1 a2 a1 a2")
+}
+
+func TestResendDeliversWithinTheDeduplicationWindow(t *testing.T) {
+	s := newSite(t, "box")
+	s.startRelay()
+	s.insert("box", "a1")
+	first := s.expect("box", "a1")[0]
+	for range 2 {
+		s.awaitBacklog("")
+		Try(s.Resend(t.Context(), time.Now().Add(-time.Hour), "")).In(t)
+		if again := s.expect("box", "a1")[0]; again.InboxKey() != first.InboxKey() {
+			t.Errorf("the inbox key %q has become %q", first.InboxKey(), again.InboxKey())
+		}
+	}
+}
+
+func TestDropTakesAnOrderingKey(t *testing.T) {
+	s := newSite(t, "box", "other")
+	s.startRelay()
+	s.insert("box", "a1 b1 1")
+	s.insert("other", "a1")
+	s.awaitBacklog("")
+	s.relay.stop()
+	s.insert("box", "a2 b2")
+	n := Try(s.Drop(t.Context(), Selection{Destination: "box", OrderKey: "a"}, false)).In(t)
+	if n != (Dropped{1, 1}) || s.count("{schema}.outbox_sent") != 3 || s.count("{schema}.outbox WHERE id = 6") != 1 {
+		t.Errorf("%+v are dropped", n)
+	}
 }
 
 func fetch(r *Relay, path string) *httptest.ResponseRecorder {

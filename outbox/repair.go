@@ -61,7 +61,7 @@ func (t transaction) repairRestore(s *state, since time.Time) error {
 
 // repeatRows makes the rows that were sent since a time wait again for a new target.
 func (t transaction) repeatRows(s *state, since time.Time) error {
-	rows, err := t.moveSentBack(since, "")
+	rows, err := t.moveSentBack(since, "", false)
 	s.history.Repair = Repair{At: s.now, Rows: rows}
 	return err
 }
@@ -78,18 +78,22 @@ func (s *state) hasPrunedSince(t time.Time) bool {
 	return !s.prunedUntil.IsZero() && !s.prunedUntil.Before(t)
 }
 
+// keptSinceSQL selects the kept rows since $1 that can be sent again, for the destination $2 unless that is empty.
+const keptSinceSQL = `sent_at >= $1 AND NOT expired AND ($2 = '' OR $2 IN (destination, topic))`
+
 // moveSentBack makes the rows that were sent since a time wait again, for one destination unless that is empty. They
-// keep their numbers, so they precede all newer rows. The caller must allow long scans, and end the present term.
-func (t transaction) moveSentBack(since time.Time, destination string) (rows int64, err error) {
-	const chosen = `sent_at >= $1 AND NOT expired AND ($2 = '' OR $2 IN (destination, topic))`
+// keep their numbers, so they precede all newer rows. A mailbox stores those of a resend even if it remembers them.
+// The caller must allow long scans, and end the present term.
+func (t transaction) moveSentBack(since time.Time, destination string, isResend bool) (rows int64, err error) {
 	rows, err = t.exec(`
-		WITH moved AS (DELETE FROM {schema}.outbox_sent WHERE `+chosen+` RETURNING *)
-		INSERT INTO {schema}.outbox (`+keptColumns+`, `+bindingColumns+`)
-		OVERRIDING SYSTEM VALUE SELECT `+keptColumns+`, `+bindingColumns+` FROM moved`, since, destination)
+		WITH moved AS (DELETE FROM {schema}.outbox_sent WHERE `+keptSinceSQL+` RETURNING *)
+		INSERT INTO {schema}.outbox (`+keptColumns+`, `+bindingColumns+`, resent_at) OVERRIDING SYSTEM VALUE
+		SELECT `+keptColumns+`, `+bindingColumns+`, CASE WHEN $3 THEN now() ELSE resent_at END FROM moved`,
+		since, destination, isResend)
 	if err != nil {
 		return 0, err
 	}
-	return rows, t.checkKeptRowsAreGone(chosen, since, destination)
+	return rows, t.checkKeptRowsAreGone(keptSinceSQL, since, destination)
 }
 
 func earlier(a, b time.Time) time.Time {

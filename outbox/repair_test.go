@@ -96,7 +96,7 @@ func TestPrunedRowsThatABackupMayLackAreALoss(t *testing.T) {
 	s.relay.stop()
 	s.startRelay()
 	Eventually(t, "the prune", func() bool { return s.count("{schema}.outbox_sent") == 1 })
-	if s.count("{schema}.outbox_sent WHERE body = 'a2'") != 1 {
+	if s.count("{schema}.outbox_sent WHERE id = 2") != 1 {
 		t.Fatal("the younger row was pruned")
 	}
 

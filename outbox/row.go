@@ -2,6 +2,7 @@ package outbox
 
 import (
 	"encoding/json"
+	"slices"
 	"strings"
 	"time"
 
@@ -16,16 +17,21 @@ import (
 type row struct {
 	id    int64
 	token [16]byte
+	// version is the transaction that has last written the row, and dataKey is nil unless it was read encrypted.
+	version uint32
+	dataKey *int32
 
 	body, headers                   []byte
 	contentType, orderKey, priority string
 	traceparent, tracestate         string
 	delayLeft, ttlLeft              *float64 // in seconds, when the row was read
 
-	isCopy    bool // of a topic's row
-	mailboxID []byte
-	owner     client.BoundOwner // zero before the first send
-	problem   string
+	resentAt   *time.Time
+	topic      string // of a copy
+	isUntitled bool   // a copy that waits for a title
+	mailboxID  []byte
+	owner      client.BoundOwner // zero before the first send, except for the name in a copy that has waited for a title
+	problem    string
 }
 
 // rowOverheadBytes is about the memory of a row without its body and headers.
@@ -36,7 +42,8 @@ const rowOverheadBytes = 512
 const rowColumns = `id, token, body, headers::text, coalesce(content_type, ''), coalesce(order_key, ''),
 	coalesce(priority, ''), coalesce(traceparent, ''), coalesce(tracestate, ''),
 	date_part('epoch', delay) - date_part('epoch', now() - created_at), ` + ttlLeftSQL + `,
-	topic IS NOT NULL, mailbox_id, coalesce(owner, ''), owner_key, owner_since, coalesce(problem, '')`
+	coalesce(topic, ''), mailbox_id, coalesce(owner, ''), owner_key, owner_since, coalesce(problem, ''),
+	version, data_key, resent_at, untitled_since IS NOT NULL`
 
 const ttlLeftSQL = `date_part('epoch', ttl) - date_part('epoch', now() - created_at)`
 
@@ -45,7 +52,8 @@ func scanRow(from pgx.CollectableRow) (*row, error) {
 	var key []byte
 	var since *time.Time
 	err := from.Scan(&r.id, &r.token, &r.body, &r.headers, &r.contentType, &r.orderKey, &r.priority, &r.traceparent,
-		&r.tracestate, &r.delayLeft, &r.ttlLeft, &r.isCopy, &r.mailboxID, &r.owner.Name, &key, &since, &r.problem)
+		&r.tracestate, &r.delayLeft, &r.ttlLeft, &r.topic, &r.mailboxID, &r.owner.Name, &key, &since, &r.problem,
+		&r.version, &r.dataKey, &r.resentAt, &r.isUntitled)
 	copy(r.owner.Key[:], key)
 	if since != nil {
 		r.owner.Since = *since
@@ -62,7 +70,7 @@ var priorities = map[string]client.Priority{
 // collectHeaders returns the headers with which the row is sent to a mailbox.
 func (r *row) collectHeaders(mailbox string) (client.Headers, error) {
 	var headers client.Headers
-	if r.headers != nil && json.Unmarshal(r.headers, &headers) != nil {
+	if len(r.headers) > 0 && json.Unmarshal(r.headers, &headers) != nil {
 		return nil, &client.Error{Code: client.CodeBadRequest, Detail: "headers must be an object of strings"}
 	}
 	set := func(name, value string) {
@@ -89,7 +97,11 @@ func (r *row) collectHeaders(mailbox string) (client.Headers, error) {
 
 // appendOptions appends the options with which the row is sent. It fails only for a row that has bypassed the trigger.
 func (r *row) appendOptions(options []client.SendOption, mailbox string) ([]client.SendOption, error) {
-	options = append(options, client.InboxToken(r.token))
+	if r.resentAt != nil {
+		options = append(options, client.ResentToken(r.token, *r.resentAt))
+	} else {
+		options = append(options, client.InboxToken(r.token))
+	}
 	headers, err := r.collectHeaders(mailbox)
 	if err != nil {
 		return nil, err
@@ -138,32 +150,49 @@ func listKeys(rows []*row) (ids []int64, tokens [][16]byte) {
 	return ids, tokens
 }
 
+// unchangedRowsSQL is like chosenRowsSQL, but leaves out the rows that were updated since the lane has read them. It
+// has four arguments, which chooseUnchangedRows returns. No later update can have the version of any of the rows.
+const unchangedRowsSQL = chosenRowsSQL + ` AND xmin = ANY ($4)`
+
+func chooseUnchangedRows(destination string, rows []*row, more ...any) []any {
+	versions := make([]uint32, len(rows))
+	for i, r := range rows {
+		versions[i] = r.version
+	}
+	return append(chooseRows(destination, rows, slices.Compact(versions)), more...)
+}
+
 // keepExpiredSQL ends a statement that has deleted expired rows as "moved". They are only counted, so they lose their
 // content. The time of the move follows.
 const keepExpiredSQL = `INSERT INTO {schema}.outbox_sent
-		(destination, body, ttl, id, token, created_at, topic, expired, sent_at)
-	SELECT destination, '', ttl, id, token, created_at, topic, true, `
+		(destination, body, ttl, id, token, created_at, topic, task, expired, sent_at)
+	SELECT destination, '', ttl, id, token, created_at, topic, task, true, `
 
-// moveToSent moves rows to outbox_sent, with the values of bindingColumns. Rows without those have expired. A repair
-// chooses rows by sent_at, so that is the later of the cluster's time and the database's.
-func (t transaction) moveToSent(destination string, rows []*row, clusterTime time.Time, binding []any) error {
+// keepSentSQL is like keepExpiredSQL for sent rows. $7 is the data key, $8 the cluster's time, and the values of
+// bindingColumns follow. A repair chooses rows by sent_at, so that is the later of both clocks.
+const keepSentSQL = `INSERT INTO {schema}.outbox_sent
+		(destination, topic, ` + readableColumns + `, body, data_key, expired, sent_at, ` + bindingColumns + `)
+	SELECT destination, topic, ` + readableColumns + `, ` + sealedBodySQL + `,
+		$7, false, greatest($8, now()), $9, $10, $11, $12 FROM moved`
+
+// moveRows deletes rows as "moved", for a statement that inserts a number of rows for each. Its arguments begin at $5.
+//
+// If somebody has updated one of them, the term ends, and the next one reads the row again. A mailbox that has stored
+// another body meanwhile refuses it, so that it is held.
+func (t transaction) moveRows(destination string, rows []*row, insert string, each int, more ...any) error {
 	if len(rows) == 0 {
 		return nil
 	}
-	keep := `INSERT INTO {schema}.outbox_sent (` + keptColumns + `, expired, sent_at, ` + bindingColumns + `)
-		SELECT ` + keptColumns + `, false, greatest($4, now()), $5, $6, $7, $8 FROM moved`
-	if binding == nil {
-		keep = keepExpiredSQL + `greatest($4, now()) FROM moved`
-	}
-	moved, err := t.exec(`WITH moved AS (DELETE FROM {schema}.outbox WHERE `+chosenRowsSQL+` RETURNING *) `+keep,
-		append(chooseRows(destination, rows, clusterTime), binding...)...)
-	if err != nil || moved == int64(len(rows)) {
+	inserted, err := t.exec(`WITH moved AS (DELETE FROM {schema}.outbox WHERE `+unchangedRowsSQL+` RETURNING *) `+insert,
+		chooseUnchangedRows(destination, rows, more...)...)
+	if err != nil || inserted == int64(len(rows)*each) {
 		return err
 	}
-	return t.checkRowsAreGone(destination, rows)
-}
-
-// checkRowsAreGone is for a DELETE that has found fewer rows than it was given. Somebody else may have deleted them.
-func (t transaction) checkRowsAreGone(destination string, rows []*row) error {
-	return t.checkNoneLeft(errNotDeleted, `{schema}.outbox WHERE `+chosenRowsSQL, chooseRows(destination, rows)...)
+	// Somebody else may have deleted the missing rows.
+	err = t.checkNoneLeft(errNotDeleted, `{schema}.outbox WHERE `+unchangedRowsSQL,
+		chooseUnchangedRows(destination, rows)...)
+	if err != nil {
+		return err
+	}
+	return t.checkNoneLeft(errTermEnded, `{schema}.outbox WHERE `+chosenRowsSQL, chooseRows(destination, rows)...)
 }

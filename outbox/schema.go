@@ -35,10 +35,12 @@ const (
 	// applicationColumns are the columns that an application may set.
 	applicationColumns = "destination, " + contentColumns + ", task"
 	contentColumns     = "body, content_type, headers, order_key, delay, ttl, priority, traceparent, tracestate"
+	// readableColumns stay as they are when a row is encrypted.
+	readableColumns = "order_key, delay, ttl, priority, task, id, token, created_at, resent_at"
 	// bindingColumns say to whom a row was sent.
 	bindingColumns = "mailbox_id, owner, owner_key, owner_since"
-	// A row has keptColumns and bindingColumns in both outbox and outbox_sent.
-	keptColumns = applicationColumns + ", id, token, created_at, topic"
+	// A row has keptColumns, resent_at and bindingColumns in both outbox and outbox_sent.
+	keptColumns = applicationColumns + ", id, token, created_at, topic, data_key"
 )
 
 // Roles names the existing database roles that get access to the tables. An empty name gets no grant.
@@ -68,7 +70,7 @@ func (r Roles) formatGrants(schema string) (string, error) {
 		}},
 		{"--relay-role", r.Relay, []string{
 			"SELECT, INSERT, UPDATE, DELETE ON {schema}.outbox, {schema}.outbox_sent, {schema}.outbox_attempts",
-			"SELECT, INSERT, UPDATE, DELETE ON {schema}.outbox_keys", "SELECT ON {schema}.outbox_tasks",
+			"SELECT, INSERT, UPDATE ON {schema}.outbox_keys", "SELECT ON {schema}.outbox_tasks",
 			"EXECUTE ON FUNCTION {schema}.outbox_poll, {schema}.outbox_drop_task",
 			"SELECT, UPDATE ON {schema}.outbox_state", "SELECT, UPDATE ON SEQUENCE {schema}.outbox_id_seq",
 		}},

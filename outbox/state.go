@@ -28,7 +28,8 @@ type history struct {
 	Repair  Repair `json:"repair,omitzero"`
 	Loss    Period `json:"loss,omitzero"`
 
-	// A relay or a command of 0.6.0 drops the other fields. That costs a longer scan, or a warning of the status.
+	AreKeptRowsSealed bool `json:"sealed,omitzero"` // see sealOldRows
+
 	ScrubbedUntil time.Time          `json:"scrubbed_until,omitzero"` // see scrubKeptRows
 	Troubles      map[string]trouble `json:"troubles,omitempty"`      // by the part of the relay
 	Skipped       map[string]Skip    `json:"skipped,omitempty"`       // by the mailbox

@@ -19,6 +19,8 @@ type Status struct {
 	Oldest        time.Duration
 	Expired       int64 // kept rows whose TTL passed before they were sent
 	Destinations  []Destination
+	// Of the unsent rows, Untitled counts the copies that wait for a title, and Unreadable those that no key opens.
+	Untitled, Unreadable int64
 
 	HasRelay        bool
 	Target, Offered Target
@@ -32,9 +34,9 @@ type Status struct {
 	LackingFrom time.Time
 	IsPruned    bool // Loss has pruned rows
 
-	Obstacles []Notice // may keep rows from leaving
-	Hazards   []Notice // let rows leave, but endanger them
-	Skipped   map[string]Skip
+	Obstacles []Notice        // may keep rows from leaving
+	Hazards   []Notice        // let rows leave, but endanger them
+	Skipped   map[string]Skip // what mailboxes have missed for good, until a person accepts that
 }
 
 // Destination describes the rows of one mailbox or topic.
@@ -57,18 +59,21 @@ type Problem struct {
 // statusSQL lists the destinations, those with problems first and then the oldest, each with the totals of all.
 const statusSQL = `
 	WITH grouped AS (
-		SELECT destination, held, problem, count(*) AS rows, min(id) AS first_id, min(created_at) AS oldest
+		SELECT destination, held, problem, count(*) AS rows, min(id) AS first_id, min(created_at) AS oldest,
+			count(untitled_since) AS untitled
 		FROM {schema}.outbox GROUP BY destination, held, problem
 	), summed AS (
 		SELECT destination, coalesce(sum(rows) FILTER (WHERE NOT held), 0) AS waiting,
 			coalesce(sum(rows) FILTER (WHERE held), 0) AS held, greatest(now() - min(oldest), '0') AS age,
+			sum(untitled) AS untitled, coalesce(sum(rows) FILTER (WHERE NOT ` + isReadableSQL + `), 0) AS unreadable,
 			jsonb_agg(jsonb_build_object('code', problem, 'held', held, 'rows', rows, 'first_id', first_id, 'detail', (
 				SELECT problem_detail FROM {schema}.outbox WHERE destination = grouped.destination AND id = first_id
 			)) ORDER BY first_id) FILTER (WHERE problem IS NOT NULL) AS problems
 		FROM grouped GROUP BY destination
 	)
 	SELECT destination, waiting::bigint, held::bigint, age, problems,
-		(sum(waiting) OVER ())::bigint, (sum(held) OVER ())::bigint, max(age) OVER ()
+		(sum(waiting) OVER ())::bigint, (sum(held) OVER ())::bigint, max(age) OVER (),
+		(sum(untitled) OVER ())::bigint, (sum(unreadable) OVER ())::bigint
 	FROM summed ORDER BY problems IS NULL, age DESC, destination LIMIT $1`
 
 // ReadStatus counts what waits, and looks for the causes. It reads the whole backlog.
@@ -129,7 +134,8 @@ func (t transaction) readBacklog() (s Status, from state, err error) {
 		return s, from, err
 	}
 	scan := func(row pgx.CollectableRow) (to Destination, err error) {
-		err = row.Scan(&to.Name, &to.Waiting, &to.Held, &to.Oldest, &to.Problems, &s.Waiting, &s.Held, &s.Oldest)
+		err = row.Scan(&to.Name, &to.Waiting, &to.Held, &to.Oldest, &to.Problems, &s.Waiting, &s.Held, &s.Oldest,
+			&s.Untitled, &s.Unreadable)
 		return to, err
 	}
 	s.Destinations, err = pgx.CollectRows(t.query(statusSQL, MaxListed), scan)

@@ -23,8 +23,8 @@ const batchesBytes = 32 << 20
 // retriesPerSecond limits all stalled lanes together, so that thousands of them leave room for the others.
 const retriesPerSecond = 100
 
-// A term is the time in which one relay holds the lease, for one incarnation of the cluster and one run of the
-// database server.
+// A term is the time in which one relay holds the lease, for one incarnation of the cluster, one identity key and one
+// run of the database server.
 type term struct {
 	*Relay
 	id          [16]byte
@@ -34,6 +34,9 @@ type term struct {
 	leaseUntil  time.Time // as this term has last stored it; only keepLease uses it
 	hazards     []Notice  // those that are logged; only keepPolling uses it
 	nextScrubAt time.Time // only keepPruning uses it
+
+	keys              *dataKeys
+	areKeptRowsSealed bool // when the term began
 
 	ctx      context.Context // ends with the term
 	end      context.CancelCauseFunc
@@ -66,6 +69,7 @@ func (t *term) run(ctx context.Context) error {
 	var chores sync.WaitGroup
 	chores.Go(func() { t.end(t.keepLease()) })
 	chores.Go(t.keepPruning)
+	chores.Go(t.sealOldRows)
 	chores.Go(t.reportReadiness)
 	if err := t.keepPolling(); t.stopping.Err() == nil {
 		t.end(err)
@@ -138,9 +142,9 @@ func (t *term) read(prepare func(*batch)) error {
 	})
 }
 
-// checkIncarnation ends the term if the client has heard of a restore.
+// checkIncarnation ends the term if the client has heard of a restore, or has switched to another identity key.
 func (t *term) checkIncarnation() error {
-	if t.client.Incarnation() != t.incarnation {
+	if t.client.Incarnation() != t.incarnation || t.client.IdentityKey() != t.keys.identityKey {
 		return errTermEnded
 	}
 	return nil

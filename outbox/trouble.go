@@ -20,6 +20,7 @@ type trouble struct {
 const (
 	wholeRelay = "the relay"
 	pruning    = "the deletion of old rows"
+	sealing    = "the encryption of kept rows"
 )
 
 // noteTimeout limits a write that the relay can do without.

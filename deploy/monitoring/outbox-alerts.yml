@@ -21,11 +21,11 @@ groups:
           summary: "No relay of an outbox is working"
           command: sealmq outbox status
 
-      # The second half finds the copies that a relay has skipped before its first scrape.
+      # The second half finds the copies that a relay has made before its first scrape.
       - alert: SealMQOutboxSkipsSubscriber
         expr: max by (job) (increase(sealmq_outbox_skipped_copies_total[1h]) > 0
           or (sealmq_outbox_skipped_copies_total > 0 unless sealmq_outbox_skipped_copies_total offset 1h))
         labels: {severity: warning}
         annotations:
-          summary: "A subscriber of a topic got no copies of an outbox's rows"
+          summary: "Copies of an outbox's rows wait for a subscriber's title"
           command: sealmq outbox status

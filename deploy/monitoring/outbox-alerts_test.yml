@@ -70,7 +70,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: shop}
             exp_annotations:
-              summary: "A subscriber of a topic got no copies of an outbox's rows"
+              summary: "Copies of an outbox's rows wait for a subscriber's title"
               command: sealmq outbox status
       - {alertname: SealMQOutboxSkipsSubscriber, eval_time: 135m}
 
@@ -84,6 +84,6 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: shop}
             exp_annotations:
-              summary: "A subscriber of a topic got no copies of an outbox's rows"
+              summary: "Copies of an outbox's rows wait for a subscriber's title"
               command: sealmq outbox status
       - {alertname: SealMQOutboxSkipsSubscriber, eval_time: 65m}

@@ -1,12 +1,85 @@
 -- If data_key is set, the body is encrypted with that key, and has the row's other content too.
-ALTER TABLE {schema}.outbox ADD task uuid, ADD data_key integer, ADD resent_at timestamptz;
+ALTER TABLE {schema}.outbox ADD task uuid, ADD data_key integer, ADD resent_at timestamptz,
+    ADD untitled_since timestamptz, ADD unreadable_since timestamptz;
 ALTER TABLE {schema}.outbox_sent ADD task uuid, ADD data_key integer, ADD resent_at timestamptz;
 
+-- Each data key was created for an identity key of a service, and is encrypted to that or a later one.
 CREATE TABLE {schema}.outbox_keys (
     id integer PRIMARY KEY,
+    service text NOT NULL,
     identity_key bytea NOT NULL,
+    lineage bytea,
+    wrapped_to bytea NOT NULL,
     wrapped bytea NOT NULL
 );
+
+-- The error of a CHECK constraint would copy the row into the server's log.
+CREATE OR REPLACE FUNCTION {schema}.outbox_check_row() RETURNS trigger LANGUAGE plpgsql AS $$
+DECLARE
+    fault text;
+    all_headers jsonb;
+BEGIN
+    fault := CASE
+        WHEN NEW.destination IS NULL OR length(NEW.destination) > 255
+            OR NEW.destination !~ '^(([a-z0-9][a-z0-9_-]*|[*])[.])*([a-z0-9][a-z0-9_-]*|[*>])$'
+            THEN 'destination must be the name of a mailbox, or a topic'
+        WHEN NEW.body IS NULL OR NEW.data_key IS NULL AND octet_length(NEW.body) > 1048576
+            THEN 'body must have 0 to 1048576 bytes'
+        WHEN length(NEW.content_type) > 255 OR NEW.content_type COLLATE "C" !~ '^[ -~]*$'
+            THEN 'content_type must have at most 255 printable ASCII characters'
+        WHEN jsonb_typeof(NEW.headers) NOT IN ('object', 'null')
+            THEN 'headers must be a JSON object'
+        WHEN octet_length(convert_to(NEW.order_key, 'UTF8')) NOT BETWEEN 1 AND 255
+            THEN 'order_key must have 1 to 255 bytes, or be NULL'
+        WHEN NEW.priority NOT IN ('low', 'normal', 'high', 'urgent')
+            THEN 'priority must be low, normal, high or urgent'
+        WHEN NEW.priority <> 'normal' AND NEW.order_key IS NOT NULL
+            THEN 'a row cannot have both an order_key and a priority'
+        WHEN NEW.ttl NOT BETWEEN interval '1 minute' AND interval '10 years'
+            THEN 'ttl must be between 1 minute and 10 years'
+        WHEN NEW.delay >= coalesce(NEW.ttl, interval '10 years')
+            THEN 'delay must be shorter than ttl'
+        WHEN NEW.traceparent COLLATE "C" !~ '^([0-9a-f]{2}-[0-9a-f]{32}-[0-9a-f]{16}-[0-9a-f]{2}(-.*){0,1}){0,1}$'
+            THEN 'traceparent must have the form of W3C Trace Context'
+    END;
+    IF OLD.data_key IS NOT NULL THEN
+        IF NEW.data_key IS NULL AND NEW.body = OLD.body OR NEW.data_key IS NOT NULL AND (
+            (NEW.destination, NEW.body) <> (OLD.destination, OLD.body)
+            OR num_nonnulls(NEW.content_type, NEW.headers, NEW.traceparent, NEW.tracestate) > 0
+        ) THEN
+            fault := 'the row is encrypted: to change its destination or content, set a new body and data_key = NULL';
+        END IF;
+    END IF;
+    IF fault IS NULL AND (NEW.headers IS NOT NULL OR NEW.traceparent <> '' OR NEW.tracestate <> '') THEN
+        all_headers := coalesce(nullif(NEW.headers, 'null'), '{}')
+            || CASE WHEN NEW.traceparent <> '' THEN jsonb_build_object('traceparent', NEW.traceparent) ELSE '{}' END
+            || CASE WHEN NEW.tracestate <> '' THEN jsonb_build_object('tracestate', NEW.tracestate) ELSE '{}' END;
+        SELECT CASE
+            WHEN bool_or(key COLLATE "C" !~ '^[!-<>-~]{1,127}$')
+                THEN 'the name of a header must have 1 to 127 printable ASCII characters, without spaces and ='
+            WHEN bool_or(jsonb_typeof(value) <> 'string')
+                THEN 'the value of a header must be a string'
+            WHEN sum(length(key) + bytes + CASE WHEN bytes < 128 THEN 2 ELSE 3 END) > 1024
+                THEN 'headers, traceparent and tracestate must together have at most 1024 bytes'
+        END INTO fault
+        FROM jsonb_each(all_headers), octet_length(convert_to(value #>> '{}', 'UTF8')) AS bytes;
+    END IF;
+    IF fault IS NOT NULL THEN
+        RAISE check_violation USING MESSAGE = 'invalid row for the SealMQ outbox: ' || fault;
+    END IF;
+    RETURN NEW;
+END
+$$;
+IF EXISTS (SELECT FROM pg_trigger WHERE tgrelid = to_regclass(schema_name || '.outbox') AND tgname = 'check_new_row')
+THEN
+    DROP TRIGGER check_new_row ON {schema}.outbox;
+    DROP TRIGGER check_changed_row ON {schema}.outbox;
+END IF;
+CREATE TRIGGER check_new_row BEFORE INSERT ON {schema}.outbox
+    FOR EACH ROW WHEN (NEW.topic IS NULL AND NEW.mailbox_id IS NULL) EXECUTE FUNCTION {schema}.outbox_check_row();
+CREATE TRIGGER check_changed_row BEFORE UPDATE
+    OF destination, body, content_type, headers, order_key, delay, ttl, priority, traceparent, tracestate, data_key
+    ON {schema}.outbox FOR EACH ROW EXECUTE FUNCTION {schema}.outbox_check_row();
 
 -- This is an index of the column task in both tables of rows. To build a real one, the upgrade would have to lock them
 -- for long, or run outside a transaction. A waiting row has the time infinity.
@@ -115,7 +188,7 @@ FOR item IN
         ('outbox', 'INSERT', 'EXECUTE ON FUNCTION', 'outbox_drop_task'),
         ('outbox_sent', 'SELECT', 'SELECT ON', 'outbox_keys'),
         ('outbox_sent', 'SELECT', 'SELECT ON', 'outbox_tasks'),
-        ('outbox_sent', 'INSERT', 'INSERT, UPDATE, DELETE ON', 'outbox_keys'),
+        ('outbox_sent', 'INSERT', 'INSERT, UPDATE ON', 'outbox_keys'),
         ('outbox_sent', 'INSERT', 'EXECUTE ON FUNCTION', 'outbox_poll')
     ) AS rules (old_table, has, gets, name)
     JOIN pg_class ON pg_class.oid = to_regclass(schema_name || '.' || old_table)

@@ -1,8 +1,12 @@
 package pipeline
 
 import (
+	"encoding/hex"
 	"fmt"
+	"strconv"
 	"strings"
+
+	"github.com/sealmq/sealmq/test/testkit/pgtest"
 )
 
 // await ends the test if the condition does not become true, or if a process ends by itself.
@@ -107,5 +111,22 @@ func (p *pipeline) audit() {
 	for _, d := range []*database{p.orders, p.charges} {
 		_, err := p.showOutbox(d)
 		check(p.t, err)
+		p.checkDump(d)
+	}
+}
+
+// checkDump fails if a dump of the outbox's schema shows a body. Each body names its order.
+func (p *pipeline) checkDump(d *database) {
+	p.t.Helper()
+	if d.countRows("sealmq.outbox_sent") == 0 {
+		p.t.Fatal("the outbox keeps no row")
+	}
+	dump := pgtest.Dump(p.t, d.ownerURL, "--schema=sealmq", "--exclude-table=sealmq.inbox")
+	for _, o := range []order{p.ledger.orders[0], p.ledger.orders[len(p.ledger.orders)-1]} {
+		for _, secret := range []string{strconv.Quote(o.id), `"customer"`} {
+			if strings.Contains(dump, secret) || strings.Contains(dump, hex.EncodeToString([]byte(secret))) {
+				p.t.Fatalf("a dump of the outbox has %s", secret)
+			}
+		}
 	}
 }

@@ -237,3 +237,13 @@ func runSQL(databaseURL, sql string) (string, error) {
 	return runProgram("psql", "--no-psqlrc", "--no-password", "--quiet", "--no-align", "--tuples-only",
 		"--dbname", databaseURL, "--command", sql)
 }
+
+// Dump returns the output of pg_dump for a database.
+func Dump(tb testing.TB, databaseURL string, arguments ...string) string {
+	tb.Helper()
+	dump, err := runProgram("pg_dump", append(arguments, "--dbname="+databaseURL)...)
+	if err != nil {
+		tb.Fatal(err)
+	}
+	return dump
+}

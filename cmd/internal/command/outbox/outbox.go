@@ -73,7 +73,7 @@ func (o *command) withDatabase(do func(context.Context, *outbox.Database) error)
 			ctx, stop = o.Request(ctx)
 			defer stop()
 		}
-		return do(ctx, db)
+		return o.completeError(do(ctx, db))
 	}
 }
 

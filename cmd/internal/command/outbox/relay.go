@@ -20,9 +20,10 @@ or more replicas: one works, and another takes over when its lease ends. The rel
 out outages of the database and of the cluster, and works through PgBouncer. It exits if the
 database refuses its login.
 
-Sent rows stay in the database, unencrypted, for the time in --keep. After a restore of the
-cluster, the relay repeats those that the backup may lack. So --keep must exceed the age
-of the oldest backup that you would restore.`
+Sent rows stay in the database for the time in --keep, encrypted to the service's own key.
+After a restore of the cluster, the relay repeats those that the backup may lack. So --keep
+must exceed the age of the oldest backup that you would restore. After a change of the
+service, pass --former-credentials once, and the relay takes the kept rows over.`
 
 // probeTimeout limits a request to the probes or the metrics.
 const probeTimeout = 15 * time.Second
@@ -44,9 +45,11 @@ func (o *command) newRelay() *cobra.Command {
 	flags.DurationVar(&config.Poll, "poll", 0,
 		"pause for this long between two searches, instead of waiting for new rows in the database")
 	flags.StringArrayVar(&config.Owners, "owner", nil,
-		"let the copies for the identity `NAME` wait instead of skipping it (repeatable)")
+		"treat the identity `NAME` as a subscriber even without a title (repeatable)")
 	flags.BoolVar(&config.RequireAll, "require-all", false,
-		"let a topic's rows wait instead of skipping a subscriber without a title")
+		"let a whole topic wait for a subscriber without a title")
+	flags.StringArrayVar(&config.FormerCredentials, "former-credentials", nil,
+		"also open the kept rows of the credentials in this `FILE` (repeatable)")
 	flags.StringVar(&probeAddress, "probe-listen", "",
 		"serve /livez, /readyz and /metrics on this `ADDRESS` without TLS")
 	return c
@@ -61,6 +64,11 @@ func checkConfig(config outbox.Config) error {
 	case config.Poll != 0 && config.Poll < time.Millisecond:
 		return fail.Usage("--poll must be at least 1ms")
 	}
+	for _, path := range config.FormerCredentials {
+		if _, _, _, err := client.PublicIdentity(path); err != nil {
+			return fail.Usage("--former-credentials: %v", err)
+		}
+	}
 	return nil
 }
 
@@ -68,7 +76,7 @@ func (o *command) runRelay(ctx context.Context, db *outbox.Database, config outb
 	if err := checkConfig(config); err != nil {
 		return err
 	}
-	config.Log = cli.NewLogger(o.Out.Stderr, "auto", o.LogLevel())
+	config.Log = slog.New(hintHandler{cli.NewLogger(o.Out.Stderr, "auto", o.LogLevel()).Handler(), o.completeHints})
 	c, err := o.connectLazily(ctx, config.Log)
 	if err != nil {
 		return err

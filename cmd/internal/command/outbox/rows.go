@@ -3,6 +3,7 @@ package outbox
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strconv"
 	"strings"
 	"time"
@@ -30,6 +31,12 @@ func addSelectionFlags(c *cobra.Command, rows *outbox.Selection) {
 	c.Flags().Func("id", "only the row with this `NUMBER`", func(text string) (err error) {
 		if rows.ID, err = strconv.ParseInt(text, 10, 64); err != nil || rows.ID <= 0 {
 			return errors.New("it is not the number of a row")
+		}
+		return nil
+	})
+	c.Flags().Func("order-key", "only the rows with this ordering `KEY`", func(text string) error {
+		if rows.OrderKey = text; text == "" || len(text) > wire.OrderKeyBytes {
+			return fmt.Errorf("an ordering key has 1 to %d bytes", wire.OrderKeyBytes)
 		}
 		return nil
 	})
@@ -66,11 +73,11 @@ A row goes only to the owner that it was first meant for, or to that owner's suc
   sealmq outbox retry --all`,
 		RunE: o.withDatabase(func(ctx context.Context, db *outbox.Database) error {
 			if all == (rows != outbox.Selection{}) {
-				return fail.Usage("choose the rows with --to or --id, or else pass --all")
+				return fail.Usage("choose the rows with --to, --id or --order-key, or else pass --all")
 			} else if may.Owner && rows.Destination == "" {
 				return fail.Usage("--accept-owner needs --to")
 			}
-			may.Mailbox = may.Mailbox || !all
+			may.Mailbox = may.Mailbox || rows.Destination != "" || rows.ID != 0
 			changed, err := db.Retry(ctx, rows, may)
 			if err != nil {
 				return err
@@ -81,7 +88,7 @@ A row goes only to the owner that it was first meant for, or to that owner's suc
 	addSelectionFlags(c, &rows)
 	c.Flags().BoolVar(&all, "all", false, "the held rows of all destinations")
 	c.Flags().BoolVar(&may.Mailbox, "accept-mailboxes", false,
-		"with --all, also the rows of missing or replaced mailboxes")
+		"without --to or --id, also the rows of missing or replaced mailboxes")
 	c.Flags().BoolVar(&may.Owner, "accept-owner", false, "also send to another owner than the one that a row has")
 	return c
 }
@@ -93,12 +100,14 @@ func (o *command) newDrop() *cobra.Command {
 		Use: "drop --to MAILBOX", Short: "Delete the rows of a destination",
 		Long: `Permanently deletes the rows of a mailbox or topic: those that wait, and those that were sent
 and kept. Run it when you erase a mailbox. With --held, it deletes only held rows, and the
-later rows of their keys go on without them.
+later rows of their keys go on without them. With --order-key, it deletes only the rows of
+that key, as when you erase one customer's messages from a shared mailbox.
 
 A pattern selects only the rows that were addressed to that very topic. The command then
 names the matching mailboxes that still have rows.`,
 		Example: `  sealmq outbox drop --to billing.orders --held --yes
-  sealmq outbox drop --to patient.4711 --yes`,
+  sealmq outbox drop --to patient.4711 --yes
+  sealmq outbox drop --to billing.orders --order-key customer-17 --yes`,
 		RunE: o.withDatabase(func(ctx context.Context, db *outbox.Database) error {
 			if rows.Destination == "" {
 				return fail.Usage("missing --to MAILBOX")
@@ -112,7 +121,7 @@ names the matching mailboxes that still have rows.`,
 			}
 			d := clidoc.OutboxChange{Action: "drop", Rows: dropped.Waiting, SentRows: dropped.Sent}
 			if !onlyHeld && rows.ID == 0 {
-				d.Left, err = db.ListMatching(ctx, rows.Destination)
+				d.Left, err = db.ListMatching(ctx, rows.Destination, rows.OrderKey)
 			}
 			if err != nil {
 				return err
@@ -140,7 +149,8 @@ func (o *command) newResend() *cobra.Command {
 		Long: `Sends the kept rows again that were sent since a time. Use it after a loss that the relay
 cannot notice, such as a recovered group, a purge, or a restore of the receiver's database.
 Receivers with an inbox skip what they have handled, unless another service had sent it. The
-repeats can arrive after newer messages of their keys.`,
+repeats can arrive after newer messages of their keys. Mailboxes store them even within their
+deduplication windows.`,
 		Example: `  sealmq outbox resend --since 2h --to billing.orders`,
 		RunE: o.withDatabase(func(ctx context.Context, db *outbox.Database) error {
 			if since.IsZero() {
@@ -150,14 +160,7 @@ repeats can arrive after newer messages of their keys.`,
 			if err != nil {
 				return err
 			}
-			if !resent.PrunedUntil.IsZero() {
-				o.Leave(fail.Unfinished("only the application can write those rows again",
-					"the rows that were sent until %s are already pruned", api.Time(resent.PrunedUntil)))
-			}
-			if resent.Rows > 0 {
-				o.Out.Say("a mailbox ignores the rows that it has stored within its deduplication window, by default " +
-					"the last 10 minutes. To deliver those again too, repeat this command after that time")
-			}
+			o.reportUnsent(resent)
 			return o.reportChange(ctx, db,
 				clidoc.OutboxChange{Action: "resend", Rows: resent.Rows, Twice: resent.Twice})
 		}),
@@ -167,13 +170,37 @@ repeats can arrive after newer messages of their keys.`,
 	return c
 }
 
+// reportUnsent says which rows a resend cannot deliver, or not yet.
+func (o *command) reportUnsent(resent outbox.Resent) {
+	if !resent.PrunedUntil.IsZero() {
+		o.Leave(fail.Unfinished("only the application can write those rows again",
+			"the rows that were sent until %s are already pruned", api.Time(resent.PrunedUntil)))
+	}
+	if resent.Unreadable > 0 {
+		o.Leave(fail.Unfinished(noKeyHint, "%d rows wait, because the last relay had no key for them",
+			resent.Unreadable))
+	}
+	if resent.Expired > 0 {
+		o.Out.Say("%d rows will not be sent, because their TTL has passed", resent.Expired)
+	}
+	switch {
+	case resent.Rows == 0:
+		o.Out.Say("no such row is kept. Rows go after --keep, with their TTL, and when they are dropped")
+	case !resent.HasRelay:
+		o.Out.Say("the rows wait, because no relay is running")
+	default:
+		o.Out.Say("%s", o.completeHints("if a mailbox takes no rows, this says why: sealmq outbox status"))
+	}
+}
+
 func (o *command) newAccept() *cobra.Command {
 	var loss, cluster bool
 	var since time.Time
 	c := &cobra.Command{
 		Use: "accept --loss|--cluster", Short: "Accept a loss or another cluster",
 		Long: `--loss accepts that a restored backup may lack rows which were already pruned, or which a
-former service has sent. The status fails until then, although the relay goes on.
+former service has sent. It also accepts the loss of rows that have waited for a title or a
+key for longer than --keep. The status fails until then, although the relay goes on.
 
 --cluster lets a relay go on that has stopped for another cluster, another service or an
 earlier incarnation. It repeats the rows that were sent since --since. Without that flag, it
@@ -196,7 +223,7 @@ messages have other inbox keys, so its repeats can take effect twice.`,
 			} else if period.Until.IsZero() {
 				return o.Out.Document(api.DoneOf("unchanged", "outbox: it reports no loss"))
 			}
-			return o.Out.Document(api.DoneOf("accepted", "the loss of rows that were sent "+describePeriod(period)))
+			return o.Out.Document(api.DoneOf("accepted", "the loss of rows "+describePeriod(period)))
 		}),
 	}
 	c.Flags().BoolVar(&loss, "loss", false, "accept the loss that the status names")

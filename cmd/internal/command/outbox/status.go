@@ -1,15 +1,18 @@
 package outbox
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/sealmq/sealmq/cmd/internal/clidoc"
+	"github.com/sealmq/sealmq/internal/sys/shell"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/outbox"
@@ -20,9 +23,9 @@ func (o *command) newStatus() *cobra.Command {
 	c := &cobra.Command{
 		Use: "status", Short: "Show what waits in the outbox, and why",
 		Long: `Lists up to 100 destinations with rows that are not sent yet. It exits with 11 if a row is
-held or older than --max-age, or if a person must accept a loss or another cluster. Nodes
-cannot see this backlog, so monitor this command or the relay's metrics. A warning, such as
-that of a skipped subscriber, does not change the exit code.`,
+held, waits for a title or a key, or is older than --max-age, or if a person must accept a
+loss or another cluster. Nodes cannot see this backlog, so monitor this command or the
+relay's metrics. A warning does not change the exit code.`,
 		Example: `  sealmq outbox status --max-age 1m`,
 		RunE: o.withDatabase(func(ctx context.Context, db *outbox.Database) error {
 			if maxAge <= 0 {
@@ -32,7 +35,7 @@ that of a skipped subscriber, does not change the exit code.`,
 			if err != nil {
 				return err
 			}
-			d := describeStatus(&status, maxAge)
+			d := o.describeStatus(&status, maxAge)
 			if err := o.Out.Document(d); err != nil || d.OK {
 				return err
 			}
@@ -43,13 +46,18 @@ that of a skipped subscriber, does not change the exit code.`,
 	return c
 }
 
-func describeStatus(s *outbox.Status, maxAge time.Duration) clidoc.OutboxStatus {
+func (o *command) describeStatus(s *outbox.Status, maxAge time.Duration) clidoc.OutboxStatus {
 	d := clidoc.OutboxStatus{
 		Kind: "OutboxStatus", Relay: s.HasRelay, Waiting: s.Waiting, Held: s.Held, Expired: s.Expired,
 		OldestS: int64(s.Oldest.Seconds()), Destinations: []clidoc.OutboxDestination{},
 		Findings: listFindings(s, maxAge), Warnings: listWarnings(s, maxAge),
 	}
 	d.OK = len(d.Findings) == 0
+	for _, all := range [][]clidoc.OutboxFinding{d.Findings, d.Warnings} {
+		for i := range all {
+			all[i].Text = o.completeHints(all[i].Text)
+		}
+	}
 	if r := s.Repair; !r.At.IsZero() {
 		d.Repair = &clidoc.OutboxRepair{
 			At: api.Time(r.At), RecoveryPoint: api.Time(r.RecoveryPoint), Exact: r.Exact, Rows: r.Rows,
@@ -65,7 +73,8 @@ func describeStatus(s *outbox.Status, maxAge time.Duration) clidoc.OutboxStatus 
 		}
 		for _, p := range to.Problems {
 			shown.Problems = append(shown.Problems, clidoc.OutboxProblem{
-				Code: p.Code, Detail: p.Detail, Held: p.Held, Rows: p.Rows, FirstID: api.Uint64(p.FirstID),
+				Code: p.Code, Detail: o.completeHints(p.Detail), Held: p.Held, Rows: p.Rows,
+				FirstID: api.Uint64(p.FirstID),
 			})
 		}
 		if len(to.Problems) > 0 {
@@ -75,6 +84,11 @@ func describeStatus(s *outbox.Status, maxAge time.Duration) clidoc.OutboxStatus 
 	}
 	return d
 }
+
+const (
+	lossHint  = "Send them again from your own data if you can. To accept the loss, run: sealmq outbox accept --loss"
+	noKeyHint = "If you have the credentials file that has sent them, restart the relay with --former-credentials FILE"
+)
 
 func listFindings(s *outbox.Status, maxAge time.Duration) []clidoc.OutboxFinding {
 	all := []clidoc.OutboxFinding{}
@@ -91,14 +105,34 @@ func listFindings(s *outbox.Status, maxAge time.Duration) []clidoc.OutboxFinding
 			s.Lacking, describeTwice(s.Lacking), api.Time(s.LackingFrom))
 	}
 	if !s.Loss.Until.IsZero() && (s.IsPruned || s.Lacking == 0) {
-		add("loss", "The restored backup may lack rows that were sent %s, and that were already pruned. "+
-			"Send them again from your own data if you can. To accept the loss, run: sealmq outbox accept --loss",
-			describePeriod(s.Loss))
+		fate := "have since expired or been dropped"
+		if s.IsPruned {
+			fate = "were already pruned"
+		}
+		add("loss", "The restored backup may lack rows that were sent %s, and that %s. %s",
+			describePeriod(s.Loss), fate, lossHint)
+	}
+	for _, mailbox := range slices.Sorted(maps.Keys(s.Skipped)) {
+		skip := s.Skipped[mailbox]
+		add("missed", "%s has missed rows for %s %s, and a resend does not bring them: %s\n%s", mailbox,
+			cmp.Or(skip.Topic, "it"), describePeriod(outbox.Period{From: skip.From, Until: skip.Until}), skip.Cause,
+			lossHint)
+	}
+	if s.Untitled > 0 {
+		add("no_title", "%d copies wait, because the owner of their mailbox has no title for it. Sign one, or delete "+
+			"the mailbox. After --keep, the copies are lost.", s.Untitled)
+	}
+	if s.Unreadable > 0 {
+		add("no_key", "%d rows must be repeated, but the relay has no key for them, so later rows overtake them. "+
+			"After --keep, they are lost.\n%s", s.Unreadable, noKeyHint)
 	}
 	if s.Held > 0 {
-		add("held", "Rows are held, and with them the later rows of their keys. When the cause is cured, and "+
-			"unless the mailbox was erased, run: sealmq outbox retry --to MAILBOX. To delete them for good, "+
-			"see: sealmq outbox drop --help")
+		add("held", "Rows are held, and with them the later rows of their keys. To delete them for good, see: "+
+			"sealmq outbox drop --help\nWhen the cause is cured, and unless the mailbox was erased, run:%s",
+			listRetries(s, "", func(p outbox.Problem) bool { return p.Held }))
+	}
+	if retries := listRetries(s, " --accept-owner", waitsForOwner); retries != "" && s.Oldest > maxAge {
+		add("other_owner", "If a mailbox has a new owner that may read the rows of the former one, run:%s", retries)
 	}
 	if s.Oldest <= maxAge {
 		return all
@@ -106,9 +140,6 @@ func listFindings(s *outbox.Status, maxAge time.Duration) []clidoc.OutboxFinding
 	why := "The relay has not caught up, or its destination has a problem."
 	if !s.HasRelay {
 		why = "No relay is running, or none can work. The log of a relay says why."
-	} else if slices.ContainsFunc(s.Destinations, waitsForOwner) {
-		why = "If a mailbox has a new owner that may read the rows of the former one, run: " +
-			"sealmq outbox retry --to MAILBOX --accept-owner"
 	}
 	add("too_old", "A row is older than --max-age. %s", why)
 	return appendNotices(all, s.Obstacles)
@@ -119,12 +150,6 @@ func listWarnings(s *outbox.Status, maxAge time.Duration) []clidoc.OutboxFinding
 	all := appendNotices([]clidoc.OutboxFinding{}, s.Hazards)
 	if s.Oldest <= maxAge {
 		all = appendNotices(all, s.Obstacles)
-	}
-	for _, mailbox := range slices.Sorted(maps.Keys(s.Skipped)) {
-		skip := s.Skipped[mailbox]
-		all = append(all, clidoc.OutboxFinding{Code: "subscriber_skipped", Text: fmt.Sprintf(
-			"%s got no copies of rows for %s, from %s until about %s, and a resend does not bring them: %s",
-			mailbox, skip.Topic, api.Time(skip.From), api.Time(skip.Until), skip.Cause)})
 	}
 	return all
 }
@@ -158,8 +183,17 @@ func describeTwice(rows int64) string {
 	return fmt.Sprintf("up to %d rows can take effect twice, because another service may have sent them already", rows)
 }
 
-func waitsForOwner(to outbox.Destination) bool {
-	return slices.ContainsFunc(to.Problems, func(p outbox.Problem) bool { return p.Code == outbox.ProblemOtherOwner })
+func waitsForOwner(p outbox.Problem) bool { return p.Code == outbox.ProblemOtherOwner }
+
+// listRetries returns a line with a command for each destination that has a kind of problem.
+func listRetries(s *outbox.Status, flags string, matches func(outbox.Problem) bool) string {
+	var lines strings.Builder
+	for _, to := range s.Destinations {
+		if slices.ContainsFunc(to.Problems, matches) {
+			fmt.Fprintf(&lines, "\n  sealmq outbox retry --to %s%s", shell.Quote(to.Name), flags)
+		}
+	}
+	return lines.String()
 }
 
 func describeTarget(t outbox.Target) string {
