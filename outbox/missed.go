@@ -39,7 +39,7 @@ func (t *term) giveUpRows() error {
 			)
 			SELECT destination, coalesce(max(topic), ''), coalesce(max(problem_detail), ''), min(created_at),
 				max(created_at), sum(count(*)) OVER ()::bigint, sum(count(*) FILTER (WHERE held)) OVER ()::bigint
-			FROM deleted GROUP BY destination`, t.client.ClusterTime(), t.Keep, problemNoKey)
+			FROM deleted GROUP BY destination`, t.client.ClusterTime(), t.Keep, problemUnreadable)
 		missed := map[string]Skip{}
 		var mailbox string
 		var s Skip

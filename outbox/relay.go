@@ -145,12 +145,13 @@ func (r *Relay) serveTerm(ctx context.Context) error {
 	return err
 }
 
-// checkCluster returns an error if the client can send nothing. One group without a leader does not stop the others.
+// checkCluster returns an error if the client can send nothing, or knows that its identity key is outdated. One group
+// without a leader does not stop the others.
 func (r *Relay) checkCluster() error {
 	switch h := r.client.Health(); {
 	case r.client.Incarnation() == 0:
 		return &fail.Error{Code: "connecting", Message: "no node of the cluster has answered yet"}
-	case h.Err != nil && len(h.Nodes) == 0:
+	case h.Err != nil && len(h.Nodes) == 0, errors.Is(h.Err, client.CodeKeyChanged):
 		return h.Err
 	}
 	return nil

@@ -30,7 +30,7 @@ type row struct {
 	topic      string // of a copy
 	isUntitled bool   // a copy that waits for a title
 	mailboxID  []byte
-	owner      client.BoundOwner // zero before the first send, except for the name in a copy that has waited for a title
+	owner      client.BoundOwner // zero before the first send, except for the name in an untitled copy
 	problem    string
 }
 
@@ -183,8 +183,8 @@ func (t transaction) moveRows(destination string, rows []*row, insert string, ea
 	if len(rows) == 0 {
 		return nil
 	}
-	inserted, err := t.exec(`WITH moved AS (DELETE FROM {schema}.outbox WHERE `+unchangedRowsSQL+` RETURNING *) `+insert,
-		chooseUnchangedRows(destination, rows, more...)...)
+	const move = `WITH moved AS (DELETE FROM {schema}.outbox WHERE ` + unchangedRowsSQL + ` RETURNING *) `
+	inserted, err := t.exec(move+insert, chooseUnchangedRows(destination, rows, more...)...)
 	if err != nil || inserted == int64(len(rows)*each) {
 		return err
 	}

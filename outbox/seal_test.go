@@ -48,7 +48,8 @@ func TestKeptRowsAreEncryptedAndRepeatedWhole(t *testing.T) {
 	rand.Read(random)
 	bodies := [][]byte{[]byte("secret"), {}, bytes.Repeat([]byte("secret"), 100_000), random}
 	for i, body := range bodies {
-		s.exec(`INSERT INTO {schema}.outbox (destination, body, content_type, headers, traceparent, tracestate, order_key)
+		s.exec(`INSERT INTO {schema}.outbox
+			(destination, body, content_type, headers, traceparent, tracestate, order_key)
 			VALUES ($1, $2, 'text/secret', '{"a": "secret"}', $3, 'b=secret', 'k')`, "t.*", body, traceparent)
 		s.exec(`UPDATE {schema}.outbox SET destination = 't.box' WHERE id = $1 AND $2`, i+1, i < 2)
 	}
@@ -103,7 +104,7 @@ func TestSwappedRowsDoNotOpenAndBlockNothing(t *testing.T) {
 		UPDATE {schema}.outbox_sent SET destination = 'other' WHERE id = 3`)
 	s.resendAll()
 	s.expect("box", "a1 a4")
-	s.awaitBacklog("box 1 waiting 0 held no_key other 1 waiting 0 held no_key")
+	s.awaitBacklog("box 1 waiting 0 held unreadable other 1 waiting 0 held unreadable")
 
 	s.relay.stop()
 	s.exec(`UPDATE {schema}.outbox SET unreadable_since = unreadable_since - $1::interval WHERE id = 2`,
@@ -111,7 +112,7 @@ func TestSwappedRowsDoNotOpenAndBlockNothing(t *testing.T) {
 	s.startRelay()
 	s.insert("other", "1")
 	s.expect("other", "1")
-	s.awaitBacklog("other 1 waiting 0 held no_key")
+	s.awaitBacklog("other 1 waiting 0 held unreadable")
 	if status := s.status(); status.Unreadable != 1 || status.Skipped["box"].Cause == "" {
 		t.Errorf("%+v", status)
 	}

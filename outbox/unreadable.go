@@ -8,10 +8,10 @@ import (
 // A row that no key opens stays in the outbox, in case its key turns up, but the lanes pass over it. After Keep it
 // becomes a loss (missed.go).
 
-// problemNoKey is the problem of such a row, and isReadableSQL selects the others.
+// problemUnreadable is the problem of such a row, and isReadableSQL selects the others.
 const (
-	problemNoKey  = "no_key"
-	isReadableSQL = `problem IS DISTINCT FROM '` + problemNoKey + `'`
+	problemUnreadable = "unreadable"
+	isReadableSQL     = `problem IS DISTINCT FROM '` + problemUnreadable + `'`
 )
 
 // openRows decrypts the leading rows of a batch, up to its limit of bytes, and returns those that can be sent. If some
@@ -50,7 +50,7 @@ func (l *lane) markUnreadable(rows []*row, cause error) error {
 	err := l.write(func(tx transaction) error {
 		_, err := tx.exec(`UPDATE {schema}.outbox
 			SET problem = $4, problem_detail = $5, unreadable_since = now()
-			WHERE `+chosenRowsSQL, chooseRows(l.destination, rows, problemNoKey, cause.Error())...)
+			WHERE `+chosenRowsSQL, chooseRows(l.destination, rows, problemUnreadable, cause.Error())...)
 		if err != nil {
 			return err
 		}
@@ -59,7 +59,7 @@ func (l *lane) markUnreadable(rows []*row, cause error) error {
 	})
 	if err == nil {
 		l.Log.Error("rows cannot be decrypted, and later ones overtake them; see sealmq outbox status",
-			"rows", len(rows), "code", problemNoKey)
+			"rows", len(rows), "code", problemUnreadable)
 	}
 	return err
 }
@@ -68,6 +68,6 @@ func (l *lane) markUnreadable(rows []*row, cause error) error {
 func (t *term) releaseReadableRows(tx transaction) error {
 	_, err := tx.exec(`UPDATE {schema}.outbox SET problem = NULL, problem_detail = NULL
 		WHERE problem = $1 AND problem_detail = $2 AND data_key = ANY ($3)`,
-		problemNoKey, errLacksKey.Error(), slices.Collect(maps.Keys(t.keys.byID)))
+		problemUnreadable, errLacksKey.Error(), slices.Collect(maps.Keys(t.keys.byID)))
 	return err
 }

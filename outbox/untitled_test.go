@@ -28,8 +28,9 @@ func newUntitledSite(t *testing.T) (*site, *client.Client) {
 
 func TestCopyWaitsEncryptedForItsOwnersTitle(t *testing.T) {
 	s, stranger := newUntitledSite(t)
-	if status := s.status(); status.Untitled != 2 || s.count(`{schema}.outbox WHERE position('secret' IN body) > 0`) > 0 {
-		t.Errorf("a copy is readable, or the status is %+v", status)
+	s.checkDump("secret1")
+	if status := s.status(); status.Untitled != 2 {
+		t.Errorf("%+v", status)
 	}
 	s.relay.stop()
 	Check(t, harness.Grant(t.Context(), s.Admin, s.Dir, "stranger", "manage", "t.>"))

@@ -68,7 +68,7 @@ stay, why, and until when. The command needs an operator, and asks you to confir
 Messages that the name has sent stay readable, so its signed name and titles stay as past
 statements for as long as such a message can be stored.
 
-The command does not reach a sender's outbox, which keeps the bodies unencrypted. Delete
+The command does not reach a sender's outbox, which keeps copies of the messages. Delete
 them there with "sealmq outbox drop --to MAILBOX" for each erased mailbox.
 
 If the command is interrupted, run it again. "sealmq erasure show MAILBOX" gives the

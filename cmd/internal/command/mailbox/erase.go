@@ -33,7 +33,7 @@ To erase a mailbox, each node rewrites all of its stored data in the background.
 that are requested close together share one rewrite. "sealmq erasure show" reports the
 progress.
 
-An erasure does not reach a sender's outbox, which keeps the bodies unencrypted. Delete
+An erasure does not reach a sender's outbox, which keeps copies of the messages. Delete
 them there with "sealmq outbox drop --to NAME".
 
 Do not delete the mailbox first. After "sealmq mailbox rm", it cannot be erased.`

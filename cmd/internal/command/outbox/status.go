@@ -123,7 +123,7 @@ func listFindings(s *outbox.Status, maxAge time.Duration) []clidoc.OutboxFinding
 			"the mailbox. After --keep, the copies are lost.", s.Untitled)
 	}
 	if s.Unreadable > 0 {
-		add("no_key", "%d rows must be repeated, but the relay has no key for them, so later rows overtake them. "+
+		add("unreadable", "%d rows must be repeated, but the relay has no key for them, so later rows overtake them. "+
 			"After --keep, they are lost.\n%s", s.Unreadable, noKeyHint)
 	}
 	if s.Held > 0 {
