@@ -46,7 +46,6 @@ class Transaction:
         watch_send(self.db, connection)
 
 
-@event.listens_for(PGDialect_psycopg2, "do_execute")
 def _copy_row(cursor: Any, statement: str, parameters: object, context: Any) -> bool:
     """Run a send's COPY in place of `execute`. SQLAlchemy then begins a transaction and treats errors as usual."""
     insert = context and context.execution_options.get(_COPY_OPTION)
@@ -56,6 +55,9 @@ def _copy_row(cursor: Any, statement: str, parameters: object, context: Any) -> 
 
     _psycopg2.copy_row(cursor, insert)
     return True
+
+
+event.listen(PGDialect_psycopg2, "do_execute", _copy_row)
 
 
 @contextmanager
@@ -121,8 +123,10 @@ def _find_bind(session: Session) -> Engine | Connection:
         return session.get_bind()
     except UnboundExecutionError:
         by_class = getattr(session, "binds", None) or getattr(session, "_Session__binds", {})  # It is private in 2.0.
+        if not by_class:
+            raise
     binds: set[Engine | Connection] = set(by_class.values())
-    if len(binds) != 1:
+    if len(binds) > 1:
         detail = f"the session has {len(binds)} engines in its binds, and no default one"
         raise make_config_error(detail, "Give it the engine that has SealMQ's tables as its bind")
     return binds.pop()

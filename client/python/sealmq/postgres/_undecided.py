@@ -56,20 +56,17 @@ def _watch_transaction(transaction: SessionTransaction, holder: weakref.ref[Tran
         _reports[transaction] = weakref.finalize(transaction, _report_loss, "session"), holder
 
 
-@event.listens_for(Session, "after_commit")
 def _note_commit(session: Session) -> None:
     if not session.in_nested_transaction():  # The release of a savepoint decides nothing.
         _note_decision(session)
 
 
-@event.listens_for(Session, "after_rollback")
 def _note_decision(session: Session) -> None:
     transaction = _find_innermost(session)
     if transaction and (watched := _reports.pop(transaction, None)):
         watched[0].detach()
 
 
-@event.listens_for(Session, "after_transaction_end")
 def _note_end(session: Session, transaction: SessionTransaction) -> None:
     if not (watched := _reports.pop(transaction, None)):
         return
@@ -85,8 +82,13 @@ def _forget_sends(connection: Connection) -> None:
     connection.info.pop(_HAS_SENDS, None)
 
 
-@event.listens_for(Pool, "reset")
 def _note_return(_: object, entry: Any, state: PoolResetState) -> None:
     """`transaction_was_reset` means that the close of a connection has ended its transaction."""
     if entry is not None and entry.info.pop(_HAS_SENDS, False) and state.transaction_was_reset:
         _report_loss("connection")
+
+
+event.listen(Session, "after_commit", _note_commit)
+event.listen(Session, "after_rollback", _note_decision)
+event.listen(Session, "after_transaction_end", _note_end)
+event.listen(Pool, "reset", _note_return)
