@@ -114,6 +114,9 @@ func (r *recipient) tryQueueCopy(ctx *names.Remembered) bool {
 // queueCopy gives the recipient to a sender of its mailbox. After an error, it still belongs to the fan-out.
 func (r *recipient) queueCopy(ctx context.Context) error {
 	content := r.contentFor(r.admitted)
+	if r.keyed {
+		content.InboxTag[0] = 1 // The tag needs room, but is not known before the copy has its ID.
+	}
 	r.sealedBytes = content.MaxSealedLen()
 	s := r.box.copySender(r.extra != nil && r.extra.failFast, r.sealedBytes)
 	spare := r.sealer
@@ -141,7 +144,7 @@ func (r *recipient) contentFor(session *sendSession) envelope.Message {
 	if r.plain {
 		content.Body, content.CompressedFrom = r.of.message.body, 0
 	}
-	content.Form = session.form
+	content.Form, content.InboxTag = session.form, r.findInboxTag()
 	return content
 }
 

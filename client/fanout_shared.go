@@ -121,7 +121,7 @@ func (r *recipient) sealShared(shared *envelope.Shared) error {
 	r.header.SetSharedBytes(len(shared.Sealed()))
 	header, err := r.sealer.makeHeader(&r.Pending, session, now)
 	if err == nil {
-		r.sealed, err = session.SealShared(nil, header, session.form, shared)
+		r.sealed, err = session.SealShared(nil, header, session.form, shared, r.findInboxTag())
 	}
 	if err != nil {
 		return sealError(err)

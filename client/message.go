@@ -76,6 +76,7 @@ type Message struct {
 	session    *acceptedSession // nil unless the message was received
 	replyKey   *[32]byte        // see ReplyToOther
 	token      [16]byte         // see InboxToken
+	inboxTag   [16]byte         // see InboxTag
 	large      *largeBody
 	owed       *owedReceipt // nil unless the sender has asked for a receipt
 	receipt    *Receipt     // what the message stands for, if it was received as a receipt

@@ -326,6 +326,7 @@ func (r *reader) unseal(m *Message, session *envelope.ReceiveSession, item *wire
 	m.mark.set(&item.Header, header, own)
 	m.Mailbox, m.Headers, m.Expires = r.mailbox, o.Headers, time.Unix(int64(item.End())*60, 0).UTC()
 	m.Body, m.SentAt, m.replyKey, m.token = o.Body, o.Sent, o.ReplyKey, o.InboxToken
+	m.inboxTag = o.InboxTag
 	m.ContentType, m.ReplyTo, m.Correlation, m.TraceContext = o.ContentType, o.ReplyTo, o.Correlation, o.TraceContext
 	if o.LargeBytes > 0 || len(item.Header.Options) > 0 {
 		m.Priority = priorityOf(&item.Header)

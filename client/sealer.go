@@ -28,6 +28,7 @@ func (s *sealer) seal(p *Pending, session *sendSession, now time.Time) error {
 	given := p.body
 	message := envelope.Message{Form: session.form, Body: given}
 	p.extra.copyTo(&message, now)
+	message.InboxTag = p.findInboxTag()
 	p.buf = takeBuffer(len(given) + message.MaxSealedLen())
 	prefetch.Start(p.buf.b[:cap(p.buf.b)])
 	p.buf.b = append(p.buf.b, given...)
@@ -74,6 +75,7 @@ func (s *sealer) sealAgain(p *Pending, session *sendSession) error {
 	message := envelope.Message{Form: session.form, Body: p.body}
 	now := s.c.now()
 	p.extra.copyTo(&message, now)
+	message.InboxTag = p.findInboxTag()
 	return s.sealInto(p, session, &message, now)
 }
 
@@ -85,6 +87,20 @@ func (s *sealer) setKeyedID(p *Pending, session *sendSession, now time.Time) {
 	id := s.c.identity().DedupAt(now)
 	p.header.ID = id.KeyedID(session.mailbox.ID, p.key)
 	p.tag = id.BodyTag(session.mailbox.ID, p.header.ID, p.givenBody())
+	if o := p.extra; o != nil && o.largeBody != nil {
+		o.largeTag = id.InboxTag(session.mailbox.ID, p.header.ID, o.largeBody)
+	}
+}
+
+// findInboxTag returns the tag to seal with a message that has its id, or zeros; see [Message.InboxTag].
+func (p *Pending) findInboxTag() [16]byte {
+	switch o := p.extra; {
+	case !p.keyed || o != nil && (o.piece || o.tokenKey != "" || o.bodyMayDiffer):
+		return [16]byte{}
+	case o != nil && o.largeBody != nil:
+		return o.largeTag
+	}
+	return p.tag
 }
 
 // sealInto seals the message into its buffer, behind the body.

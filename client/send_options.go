@@ -27,6 +27,10 @@ type sendOptions struct {
 	headers              Headers
 	token                [16]byte
 
+	bodyMayDiffer bool                 // see BodyMayDiffer
+	largeBody     *envelope.BodyDigest // of a large message with an idempotency key
+	largeTag      [16]byte             // its inbox tag
+
 	tokenKey string // the idempotency key that follows from token
 	step     *step
 	binding  *Binding
@@ -80,6 +84,9 @@ func (p *Pending) checkOptions() error {
 	}
 	if err := p.checkToken(); err != nil {
 		return err
+	}
+	if p.extra.bodyMayDiffer && !p.keyed {
+		return errs.New(CodeBadRequest, nil, "the option BodyMayDiffer needs an idempotency key")
 	}
 	if p.hasDedupID() && (p.keyed || p.extra.dedup.text == "") {
 		return errs.New(CodeBadRequest, nil, "a deduplication ID cannot be empty, or go with an idempotency key")
@@ -153,6 +160,11 @@ func (p *Pending) addTo(m *wire.Send) {
 func Key(key string) SendOption {
 	return func(p *Pending) { p.key, p.keyed = key, true }
 }
+
+// BodyMayDiffer declares that a repeat under the message's [Key] can have another body, as with a timestamp. An inbox
+// then skips such a repeat, where it would otherwise make it a dead letter; see [Message.InboxTag]. Within the
+// deduplication window, the send still fails with [CodeIDConflict]. The option needs a Key.
+func BodyMayDiffer() SendOption { return func(p *Pending) { p.options().bodyMayDiffer = true } }
 
 // ContentType sets the media type of the body. It is encrypted, so only the receiver can read it.
 func ContentType(t string) SendOption {

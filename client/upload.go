@@ -43,6 +43,7 @@ type upload struct {
 	show wire.UploadShow
 	has  wire.UploadInfo // what the cluster has from next on; no ids once a piece has differed
 	next wire.Link
+	body *envelope.BodyDigest // nil without an idempotency key
 
 	owner    *pinstore.Claim    // of the mailbox, when the upload began
 	self     *envelope.Identity // the client's identity at that time
@@ -105,6 +106,7 @@ func (u *upload) sendBody(ctx context.Context, mailbox string, opts []SendOption
 			p.header.SetLink(u.next)
 			p.options().piecesTo, p.options().piecesFrom = u.owner, u.self
 			p.options().largeBytes, p.options().compress = uint64(u.Bytes), false
+			p.options().largeBody = u.body
 		}))
 	}
 	if err != nil && (!u.asked.keyed || errs.Is(err, CodeTooLarge) || errs.Is(err, CodeIDConflict)) {
@@ -169,7 +171,7 @@ func (u *upload) begin(ctx context.Context, mailbox string, size int64) error {
 		key, owner := self.PublicKey(), u.owner.FirstKey()
 		u.show.Message = u.ids.KeyedID(known.Ref.ID, u.asked.key)
 		u.next.Upload = u.ids.BodyTag(known.Ref.ID, u.show.Message, append(key[:], owner[:]...))
-		u.next.Previous = u.show.Message
+		u.next.Previous, u.body = u.show.Message, new(envelope.BodyDigest)
 	}
 	u.show.Upload = u.next.Upload
 	return u.c.explainDenial(mailbox, wire.ActionSend, u.fetchStoredIDs(ctx))
@@ -224,6 +226,9 @@ func (u *upload) sendPiece(ctx context.Context, content []byte) error {
 	link, id := u.next, u.ids.BodyTag(u.show.Mailbox.ID, u.next.Previous, content) // stands for all content so far
 	link.Piece, u.next.Index, u.next.Previous = true, link.Index+1, id
 	u.Pieces, u.Bytes = u.Pieces+1, u.Bytes+int64(len(content))
+	if u.body != nil {
+		u.body.Add(content)
+	}
 	if u.has.Stored || len(u.has.IDs) > 0 && u.has.IDs[0] == id {
 		u.Resumed = u.Bytes
 		if u.has.Stored {

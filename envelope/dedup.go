@@ -74,6 +74,39 @@ func (d *Dedup) BodyTag(mailbox, id [16]byte, body []byte) [16]byte {
 	return m.sumAndReset()
 }
 
+// BodyDigest takes in a body of any length for [Dedup.InboxTag]. The zero value stands for an empty body.
+type BodyDigest struct {
+	whole []byte    // the body, until it exceeds MaxBodyBytes
+	hash  hash.Hash // from then on
+}
+
+// Add appends the next part of the body.
+func (b *BodyDigest) Add(part []byte) {
+	if b.hash == nil && len(b.whole)+len(part) <= MaxBodyBytes {
+		b.whole = append(b.whole, part...)
+		return
+	}
+	if b.hash == nil {
+		b.hash = sha256.New()
+		b.hash.Write(b.whole)
+		b.whole = nil
+	}
+	b.hash.Write(part)
+}
+
+// InboxTag returns the tag that a sender seals with a message, so that an inbox can tell a repeat from another body
+// under the same idempotency key. Up to [MaxBodyBytes], it is the [Dedup.BodyTag], so it does not depend on whether or
+// where the body is cut into pieces.
+func (d *Dedup) InboxTag(mailbox, id [16]byte, body *BodyDigest) [16]byte {
+	if body.hash == nil {
+		return d.BodyTag(mailbox, id, body.whole)
+	}
+	m := d.takeMAC()
+	defer d.macs.Put(m)
+	m.Write(codec.PAE(labelLargeBodyTag, mailbox[:], id[:], body.hash.Sum(nil)))
+	return m.sumAndReset()
+}
+
 // takeMAC returns an HMAC under the deduplication key, from the pool if possible. The caller puts it back.
 func (d *Dedup) takeMAC() *dedupMAC {
 	if m, ok := d.macs.Get().(*dedupMAC); ok {

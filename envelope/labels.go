@@ -11,6 +11,7 @@ const (
 	labelDedupKey     = "sealmq/dedup-key/v1"
 	labelKeyedID      = "sealmq/keyed-id/v1"
 	labelBodyTag      = "sealmq/body-tag/v1"
+	labelLargeBodyTag = "sealmq/large-body-tag/v1"
 	labelStepSource   = "sealmq/step-source/v1"
 	labelStep         = "sealmq/step/v1"
 

@@ -62,6 +62,7 @@ const (
 	tagReplyKey     = 6
 	tagHeaders      = 7
 	tagInboxToken   = 13
+	tagInboxTag     = 14
 
 	tagCritical = 0x80
 
@@ -81,6 +82,7 @@ type Options struct {
 	ReplyKey     *[32]byte // identity key of the owner of ReplyTo; nil if the sender is the owner
 	Headers      map[string]string
 	InboxToken   [16]byte // identifies the message across rekeys and restores; see [InboxKey]
+	InboxTag     [16]byte // tells the bodies under one idempotency key apart; see [Dedup.InboxTag]
 
 	// CompressedFrom is the original length of a body that was compressed with [Compress], or 0. Opening a message
 	// decompresses the body and resets the field to 0.
@@ -176,6 +178,9 @@ func (o *Options) encodedLen() (size int, count byte) {
 	if o.InboxToken != [16]byte{} {
 		add(len(o.InboxToken))
 	}
+	if o.InboxTag != [16]byte{} {
+		add(len(o.InboxTag))
+	}
 	return size, count
 }
 
@@ -213,6 +218,9 @@ func (o *Options) append(dst []byte) []byte {
 	}
 	if o.InboxToken != [16]byte{} {
 		dst = codec.AppendBytes(append(dst, tagInboxToken), o.InboxToken[:])
+	}
+	if o.InboxTag != [16]byte{} {
+		dst = codec.AppendBytes(append(dst, tagInboxTag), o.InboxTag[:])
 	}
 	return dst
 }
@@ -277,10 +285,9 @@ func (o *Options) setOption(tag byte, value []byte) error {
 		}
 		o.shared = (*sharedKey)(value)
 	case tagInboxToken:
-		if len(value) != len(o.InboxToken) {
-			return fmt.Errorf("option %d is not a token", tag)
-		}
-		o.InboxToken = [16]byte(value)
+		return readArrayOption(value, &o.InboxToken)
+	case tagInboxTag:
+		return readArrayOption(value, &o.InboxTag)
 	default:
 		if tag&tagCritical != 0 {
 			return fmt.Errorf("%w: critical option %d", ErrUnsupported, tag)
@@ -291,6 +298,12 @@ func (o *Options) setOption(tag byte, value []byte) error {
 		return fmt.Errorf("option %d is empty", tag)
 	}
 	return nil
+}
+
+func readArrayOption(value []byte, to *[16]byte) error {
+	r := codec.NewReader(value)
+	*to = r.Array16()
+	return r.Done()
 }
 
 // plaintextLen returns the length of the message's plaintext, including any signature, without and with padding.

@@ -55,9 +55,10 @@ func Share(body []byte, options Options) (*Shared, error) {
 func (s *Shared) Sealed() []byte { return s.sealed }
 
 // SealShared is like [SendSession.Seal], but seals the per-mailbox part of a message with a [Shared] body. If form
-// includes a signature, the signature also covers the shared body.
-func (s *SendSession) SealShared(dst, header []byte, form Form, shared *Shared) ([]byte, error) {
-	return s.Seal(dst, header, Message{Form: form, Options: Options{shared: shared.key()}})
+// includes a signature, the signature also covers the shared body. The part also has [Options.InboxTag], because that
+// differs between mailboxes.
+func (s *SendSession) SealShared(dst, header []byte, form Form, shared *Shared, inboxTag [16]byte) ([]byte, error) {
+	return s.Seal(dst, header, Message{Form: form, Options: Options{shared: shared.key(), InboxTag: inboxTag}})
 }
 
 // OpenShared is like [ReceiveSession.OpenInto] for a message with a [Shared] body. own is the per-mailbox part, and
@@ -103,6 +104,7 @@ func (o *Opened) openShared(dst, sealed []byte) error {
 	if content.Sequence != 0 || content.shared != nil {
 		return badSeal("malformed content of the shared body")
 	}
+	content.InboxTag = o.InboxTag
 	o.Body, o.Options = content.Body, content.Options
 	return nil
 }

@@ -16,7 +16,7 @@ func sharedWith(t testing.TB, policy Policy, shared *Shared) ([]byte, *ReceiveSe
 	t.Helper()
 	p := newParties(t, testNow, policy)
 	s := p.open(t)
-	own, err := s.SealShared(nil, testHeader, policy.Form(), shared)
+	own, err := s.SealShared(nil, testHeader, policy.Form(), shared, [16]byte{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -82,7 +82,7 @@ func TestSharedBodyKeepsToThePolicy(t *testing.T) {
 	}
 	s := newParties(t, testNow, PolicySealed|PolicySigned|PolicyPadded).open(t)
 	for _, form := range []Form{FormSigned, FormPadded} {
-		wantError(t, "a weaker form", second(s.SealShared(nil, testHeader, form, yes)), ErrPolicy)
+		wantError(t, "a weaker form", second(s.SealShared(nil, testHeader, form, yes, [16]byte{})), ErrPolicy)
 	}
 	wantError(t, "a large body", second(Share(make([]byte, MaxBodyBytes+1), Options{})), ErrTooLarge)
 }

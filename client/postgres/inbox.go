@@ -18,6 +18,9 @@ import (
 // or nacks m. If m is recorded already, it returns nil without calling handle. Return its result from the worker's
 // handler, which then acknowledges m after the commit.
 //
+// If the inbox has another body under m's idempotency key, the error has [client.CodeIDConflict], and makes m a dead
+// letter; see [client.Message.InboxTag].
+//
 // handle cannot commit, and the call fails if handle has ended the transaction. handle sends onward with [Send], and
 // never with a client: a restore of the cluster can undo such a send, and the inbox would then skip m.
 //
@@ -86,7 +89,7 @@ func (in inbox) Do(ctx context.Context, _ string, handle func(context.Context) e
 	if err != nil {
 		return judgeEarlyError(ctx, err)
 	} else if !isNew {
-		return nil
+		return in.refuseOtherBody(ctx)
 	}
 	if err := handle(ctx); isEarlyCommit(err) {
 		return explainUnfinished(err)
@@ -158,20 +161,55 @@ func judgeEarlyError(ctx context.Context, err error) error {
 // claimSQL inserts the key $1, and returns 1 if it is new. Its short lock timeout applies to that INSERT alone. Unless
 // $2 is 0, the transaction may be idle for $2 milliseconds, or for less if the database says so. Each step reads the
 // result of the one before, which orders them, so that one round trip is enough.
+//
+// A new key gets the second row $3, unless that is empty: the key, a space and the inbox tag. Both have one handled_at.
 const claimSQL = `WITH former AS MATERIALIZED (SELECT current_setting('lock_timeout') AS timeout),
 limited AS MATERIALIZED (SELECT set_config('lock_timeout', '100ms', true) FROM former),
-added AS (INSERT INTO {schema}.inbox (key) SELECT $1::text FROM limited ON CONFLICT DO NOTHING RETURNING 1)
+added AS (INSERT INTO {schema}.inbox (key) SELECT $1::text FROM limited ON CONFLICT DO NOTHING RETURNING 1),
+tagged AS (INSERT INTO {schema}.inbox (key) SELECT key FROM added, nullif($3::text, '') AS key WHERE key IS NOT NULL
+	ON CONFLICT DO NOTHING)
 SELECT n, set_config('lock_timeout', timeout, true), set_config('idle_in_transaction_session_timeout', coalesce(least(
 	nullif($2::bigint, 0),
 	nullif(1000 * extract(epoch FROM current_setting('idle_in_transaction_session_timeout')::interval), 0)
 ), 0)::bigint::text, true)
 FROM former, (SELECT count(*) AS n FROM added) AS counted`
 
+// otherTagsSQL counts the tag rows of the key $1 that are not $2. One from another time is left over from a deleted
+// key. It cannot be a part of claimSQL, whose snapshot lacks the rows of a transaction that it has waited for.
+const otherTagsSQL = `SELECT count(*) FROM {schema}.inbox AS known JOIN {schema}.inbox AS tagged
+	ON tagged.key > known.key || ' ' AND tagged.key < known.key || '!' AND tagged.handled_at = known.handled_at
+WHERE known.key = $1::text AND tagged.key <> $2::text`
+
+// nameTagRow returns the row that records the message's inbox tag, or "" if it has none.
+func (in inbox) nameTagRow() string {
+	if tag := in.m.InboxTag(); tag != "" {
+		return in.m.InboxKey() + " " + tag
+	}
+	return ""
+}
+
+// refuseOtherBody returns an error if the known key was recorded with another tag. Without two tags, it cannot tell.
+func (in inbox) refuseOtherBody(ctx context.Context) error {
+	tagRow := in.nameTagRow()
+	if tagRow == "" {
+		return nil
+	}
+	var others int64
+	if err := in.tx.queryRow(ctx, in.qualify(otherTagsSQL), in.m.InboxKey(), tagRow).Scan(&others); err != nil {
+		return judgeEarlyError(ctx, err)
+	} else if others == 0 {
+		return nil
+	}
+	e := errs.New(client.CodeIDConflict, nil, "the inbox has handled another body under this idempotency key")
+	e.Hint = "If the message is new work, send it under a new key. Then discard this dead letter"
+	return client.NeverAgain(e)
+}
+
 // claimKey inserts the key into the inbox, and reports whether it is new.
 func (in inbox) claimKey(ctx context.Context) (isNew bool, err error) {
 	var added int64
 	var ignored string
-	row := in.tx.queryRow(ctx, in.qualify(claimSQL), in.m.InboxKey(), findIdleMillis(ctx))
+	row := in.tx.queryRow(ctx, in.qualify(claimSQL), in.m.InboxKey(), findIdleMillis(ctx), in.nameTagRow())
 	err = row.Scan(&added, &ignored, &ignored)
 	return added > 0, err
 }

@@ -32,5 +32,5 @@ func collectOptions(all []Option) options {
 
 // qualify puts the schema into a statement.
 func (o options) qualify(statement string) string {
-	return strings.Replace(statement, "{schema}", `"`+strings.ReplaceAll(o.schema, `"`, `""`)+`"`, 1)
+	return strings.ReplaceAll(statement, "{schema}", `"`+strings.ReplaceAll(o.schema, `"`, `""`)+`"`)
 }

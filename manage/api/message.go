@@ -98,6 +98,7 @@ type Message struct {
 	AfterGap bool `json:"after_gap,omitempty"` // the cluster has removed an earlier message of its ordering key
 
 	InboxKey   string `json:"inbox_key"`
+	InboxTag   string `json:"inbox_tag,omitempty"` // see [client.Message.InboxTag]
 	StepOrigin string `json:"step_origin"`
 }
 
@@ -112,7 +113,7 @@ func MessageOf(mailbox string, m *client.Message) Message {
 		Trust: m.Trust, Attempt: m.Attempt, SentAt: Time(m.SentAt), Body: body, ContentType: m.ContentType,
 		Principal: m.Principal, Headers: m.Headers, ReplyTo: m.ReplyTo, Correlation: hex.EncodeToString(m.Correlation),
 		Priority: PriorityOf(m.Priority), Signed: m.Signed, AfterGap: m.AfterGap, InboxKey: m.InboxKey(),
-		StepOrigin: m.StepOrigin(),
+		InboxTag: m.InboxTag(), StepOrigin: m.StepOrigin(),
 	}
 }
 

@@ -147,6 +147,7 @@ func UnopenedOf(err error) *Unopened {
 type Opened struct {
 	Sender      string            `json:"sender"`
 	InboxKey    string            `json:"inbox_key"`
+	InboxTag    string            `json:"inbox_tag,omitempty"`
 	Trust       string            `json:"trust"`
 	Signed      bool              `json:"signed,omitempty"`
 	Principal   string            `json:"principal,omitempty"`
@@ -172,7 +173,7 @@ func ContentsOf(s *client.StoredMessage) Contents {
 			Sender: m.Sender, Trust: m.Trust, Signed: m.Signed, Principal: m.Principal, SentAt: Time(m.SentAt),
 			ContentType: m.ContentType, ReplyTo: m.ReplyTo, Correlation: hex.EncodeToString(m.Correlation),
 			Priority: PriorityOf(m.Priority), BodyBytes: m.Size(), Body: m.Body, Headers: m.Headers,
-			Digest: m.Digest(), InboxKey: m.InboxKey(),
+			Digest: m.Digest(), InboxKey: m.InboxKey(), InboxTag: m.InboxTag(),
 		}
 	}
 	return c

@@ -186,7 +186,8 @@ func SendAnswer(ctx context.Context, c *client.Client, m *client.Message, body [
 		correlation = m.ID[:]
 	}
 	key := fmt.Sprintf("answer %s %d %s", m.Mailbox, m.Seq, m.ID)
-	_, err := c.Send(ctx, AnswerMailbox(m), body, client.Correlation(correlation), client.Key(key), client.Answering(m))
+	_, err := c.Send(ctx, AnswerMailbox(m), body, client.Correlation(correlation), client.Key(key), client.Answering(m),
+		client.BodyMayDiffer())
 	if errors.Is(err, client.CodeIDConflict) {
 		return nil
 	}

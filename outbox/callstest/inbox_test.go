@@ -54,6 +54,56 @@ func TestMessageTakesEffectOnce(t *testing.T) {
 	})
 }
 
+// receiveUnderOneKey returns messages that a sender has sent with one idempotency key, each after the window.
+func receiveUnderOneKey(t *testing.T, bodies ...string) (all []*client.Message) {
+	ctx, cluster := t.Context(), clienttest.Start(t)
+	billing := cluster.Client("billing")
+	must(billing.CreateMailbox(ctx, "orders"))
+	for _, body := range bodies {
+		must(billing.Send(ctx, "orders", []byte(body), client.Key("order-17")))
+		cluster.Advance(time.Hour)
+	}
+	for len(all) < len(bodies) {
+		all = append(all, must(billing.Receive(ctx, "orders", client.Wait(time.Minute)))...)
+	}
+	return all
+}
+
+func TestAnotherBodyUnderAKnownKeyIsADeadLetter(t *testing.T) {
+	received := receiveUnderOneKey(t, "paid", "paid", "refunded")
+	paid, repeat, refund := received[0], received[1], received[2]
+	untagged := &client.Message{Mailbox: paid.Mailbox, Sender: paid.Sender, ID: paid.ID}
+	withDrivers(t, func(s site) {
+		want := func(m *client.Message, verdict client.Verdict) {
+			s.Helper()
+			err := s.handleOnce(s.Context(), m, charge)
+			if client.VerdictOf(err) != verdict || err != nil && !errors.Is(err, client.CodeIDConflict) {
+				s.Errorf("%q: %v, want %s", m.Body, err, verdict)
+			}
+		}
+		// The refund's claim may wait for the commit of the payment, whose rows its snapshot then lacks.
+		result := make(chan error)
+		s.check(s.handleOnce(s.Context(), paid, func(t tx) error {
+			go func() { result <- s.handleOnce(s.Context(), refund, charge) }()
+			time.Sleep(50 * time.Millisecond)
+			return charge(t)
+		}))
+		if v := client.VerdictOf(<-result); v != client.VerdictNeverAgain && v != client.VerdictNotNow {
+			s.Errorf("a refund that overlaps the payment is %s", v)
+		}
+		want(refund, client.VerdictNeverAgain)
+		want(repeat, client.VerdictDone)
+		want(untagged, client.VerdictDone)
+		s.wantCounts("2 1 1")
+
+		// A deletion has left the tag behind, and the key is then recorded as by release 0.7.0.
+		s.query("DELETE FROM sealmq.inbox WHERE key = '" + paid.InboxKey() + "'")
+		want(untagged, client.VerdictDone)
+		want(refund, client.VerdictDone)
+		s.wantCounts("2 2 2")
+	})
+}
+
 func TestUnfinishedWorkIsNeitherRecordedNorAcknowledged(t *testing.T) {
 	withDrivers(t, func(s site) {
 		for name, end := range map[string]func(tx, *client.Message) error{

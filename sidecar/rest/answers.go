@@ -107,6 +107,8 @@ var contentFields = fields(
 	required("sender", anyString, "The name of the sender's identity, which the sidecar has verified."),
 	required("inbox_key", anyString, "The key under which to record that the message was handled. It is the same in "+
 		"every delivery, and for a step or the row of an outbox also in every copy."),
+	optional("inbox_tag", anyString, "It tells apart the bodies that a sender has sent under one idempotency key. A "+
+		"message with a known inbox_key and another tag is no duplicate. Without a tag, the key alone decides."),
 	required("trust", anyString, "How the sender's key was verified: pinned, new (not pinned yet) or former."),
 	optional("signed", route.Bool, "It is true if the sender's organisation has signed its name and key, and that "+
 		"statement has not expired. Otherwise it is absent."),

@@ -68,7 +68,7 @@ func messageOf(m *client.Message, handle string) message {
 			Trust: m.Trust, Attempt: m.Attempt, SentAt: api.Time(m.SentAt), ContentType: m.ContentType,
 			Principal: m.Principal, Headers: m.Headers, Priority: api.PriorityOf(m.Priority), ReplyTo: m.ReplyTo,
 			Correlation: hex.EncodeToString(m.Correlation), Signed: m.Signed, AfterGap: m.AfterGap,
-			InboxKey: m.InboxKey(), StepOrigin: m.StepOrigin(),
+			InboxKey: m.InboxKey(), InboxTag: m.InboxTag(), StepOrigin: m.StepOrigin(),
 		},
 		BodyBytes: m.Size(), Failures: m.Failures, LastTry: m.LastTry, LeaseEndsAt: api.Time(m.LeaseEnds()),
 	}

@@ -20,6 +20,7 @@ type receivedReply struct {
 	ID          string            `json:"id"`
 	Sender      string            `json:"sender"`
 	InboxKey    string            `json:"inbox_key"`
+	InboxTag    string            `json:"inbox_tag,omitempty"`
 	Trust       string            `json:"trust"`
 	Signed      bool              `json:"signed,omitempty"`
 	Principal   string            `json:"principal,omitempty"`
@@ -53,7 +54,7 @@ func (s *server) request(w http.ResponseWriter, r *route.Request) error {
 		Kind: "Reply", Mailbox: m.Mailbox, ID: m.ID.String(), Sender: m.Sender, Trust: m.Trust, Signed: m.Signed,
 		Principal: m.Principal, SentAt: api.Time(m.SentAt), ContentType: m.ContentType, Headers: m.Headers,
 		Priority: api.PriorityOf(m.Priority), ReplyTo: m.ReplyTo, Correlation: hex.EncodeToString(m.Correlation),
-		BodyBytes: len(m.Body), Body: m.Body, InboxKey: m.InboxKey(),
+		BodyBytes: len(m.Body), Body: m.Body, InboxKey: m.InboxKey(), InboxTag: m.InboxTag(),
 	}
 	if d.Body == nil { // In JSON, null stands for a large body.
 		d.Body = []byte{}

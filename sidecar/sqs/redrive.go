@@ -153,7 +153,8 @@ func (c *call) copyForOwner(q *queue, m *client.Message, copied content, key str
 		return out, err
 	}
 	// The target may have been replaced since it was checked, so the client checks its owner again when it seals.
-	out.Options = append(out.Options, client.Key(key), client.Owner(c.backend.Name()))
+	// A wrapped body has the count of receives, which grows if the move is repeated.
+	out.Options = append(out.Options, client.Key(key), client.BodyMayDiffer(), client.Owner(c.backend.Name()))
 	if m.ReplyTo != "" {
 		out.Options = append(out.Options, client.ReplyToOther(m.ReplyTo, m.ReplyKey()))
 	}

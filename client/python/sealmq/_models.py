@@ -161,6 +161,14 @@ class Contents:
         return str(self._document["inbox_key"])
 
     @property
+    def inbox_tag(self) -> str | None:
+        """Tells apart the bodies that a sender has sent under one idempotency key. Only the sender can compute it.
+
+        A message with a known `inbox_key` and another tag is no duplicate. Without a tag, the key alone decides.
+        """
+        return self._document.get("inbox_tag")
+
+    @property
     def sender(self) -> str:
         """The name of the sending service."""
         return str(self._document["sender"])

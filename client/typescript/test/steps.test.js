@@ -1,9 +1,11 @@
 // Inbox keys, steps, and what a restore does to them.
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
-import { readFileSync } from 'node:fs'
+import { readFileSync, writeFileSync } from 'node:fs'
 import { after, test } from 'node:test'
 import { restoreOf } from '../dist/client/restore.js'
+import { BodyDigest } from '../dist/envelope/digest.js'
+import { Identity } from '../dist/envelope/identity.js'
 import * as steps from '../dist/envelope/step.js'
 import { hex, unhex, Writer } from '../dist/internal/bytes.js'
 import { Cluster, counts, next, source, take, until } from './cluster.js'
@@ -87,6 +89,46 @@ test('a delivery cannot send two bodies as one step', async () => {
   const second = await redeliver(first)
   assert.equal((await sendItem(second, 'b')).differs, true)
   await assert.rejects(sendItem(second, 'a'), reuse)
+})
+
+test('the vectors of inbox tags, in pieces of any size', () => {
+  const vectors = JSON.parse(readFileSync(source('envelope/testdata/inbox_tags.json'), 'utf8'))
+  const sender = new Identity('shop', Buffer.alloc(32, 1))
+  assert.ok(vectors.length)
+  for (const { bytes, tag } of vectors) {
+    const body = Buffer.alloc(bytes, Uint8Array.from(Array(251).keys()))
+    for (const size of [1000, 2 ** 20 - 128, 2 ** 21]) {
+      const digest = new BodyDigest()
+      for (let at = 0; at < bytes; at += size) digest.add(body.subarray(at, at + size))
+      assert.equal(hex(sender.inboxTag(Buffer.alloc(16, 2), Buffer.alloc(16, 3), digest)), tag)
+    }
+  }
+})
+
+test('Go and Node.js seal the same inbox tag, in every form of a message', async () => {
+  const boxes = [await makeMailbox({ opens: ['shared', 'compressed', 'large'] }), await makeMailbox()]
+  const identity = Identity.parse(readFileSync(cluster.path('c/id/ann/identity.key')))
+  const expectTag = async (mailbox, body) => {
+    const message = await next(bob, mailbox, { large: true })
+    const digest = new BodyDigest()
+    digest.add(body)
+    const { id } = await bob.showMailbox(mailbox)
+    assert.equal(message.inboxTag, hex(identity.inboxTag(unhex(id), unhex(message.id), digest)))
+  }
+  const [small, large] = [Buffer.alloc(5000, 'a'), Buffer.alloc(2 ** 20 + 1, 'b')]
+  for (const body of [small, large]) {
+    await ann.sendStream(boxes[0], body, { key: `node ${body.length}`, compress: true })
+    await expectTag(boxes[0], body)
+    writeFileSync(cluster.path('body'), body)
+    await cluster.go(`--as ann send ${boxes[0]} --file body --dedup-key go-${body.length}`)
+    await expectTag(boxes[0], body)
+  }
+  const copies = await ann.fanout(boxes, small, { key: 'fan' })
+  assert.deepEqual([copies[0].shared, copies[1].shared], [true, false])
+  for (const box of boxes) await expectTag(box, small)
+  const input = await deliver()
+  await bob.send(boxes[1], 'out', { step: [input, 'bill'] })
+  assert.deepEqual([input.inboxTag, (await next(bob, boxes[1])).inboxTag], [undefined, undefined])
 })
 
 test('replies, fan-outs, topics and small streams can be steps', async () => {

@@ -61,6 +61,21 @@ for (const [name, open, url] of [
       assert.equal(await readValue('SELECT key FROM sealmq.inbox'), message.inboxKey)
     })
 
+    test('another body under a known key becomes a dead letter', async () => {
+      const mailbox = randomUUID()
+      await billing.ensureMailbox(mailbox)
+      await billing.send(mailbox, 'refunded', { key: 'order-17' })
+      const refund = await receiveOne(mailbox)
+      await refund.release()
+      const paid = { inboxKey: refund.inboxKey, inboxTag: 'a'.repeat(32) }
+      for (const copy of [paid, paid, { inboxKey: paid.inboxKey }]) await handleOnce(pool, copy, charge)
+      const { fate, error } = await deliver(mailbox, (message) => handleOnce(pool, message, charge))
+      assert.deepEqual([fate, error.code], ['failed', 'id_conflict'])
+      await observer.query("DELETE FROM sealmq.inbox WHERE key LIKE '% % % %'")
+      await handleOnce(pool, refund, charge)
+      assert.equal(await countRows(), '1 1 1')
+    })
+
     for (const [end, fate, finish] of [
       ['an error', 'failed', () => assert.fail()],
       ['an error that was caught', 'failed', (db) => run(db, 'SELECT 1/0').catch(() => {})],

@@ -78,10 +78,10 @@ def _run_unless_recorded(run: _Run, message: Message) -> None:
     if getattr(run.result.task.func, "sealmq_once", False):
         with refusing_open_transactions():
             postgres.handle_once(connections[read_settings().database], message, lambda _: run.call_task())
-    elif not _inbox.is_recorded(message.inbox_key):
+    elif not _inbox.is_recorded(message):
         with refusing_open_transactions():
             run.call_task()
-        _inbox.record_key(message.inbox_key)
+        _inbox.record_message(message)
 
 
 def _explain_inbox(error: BaseException) -> str:

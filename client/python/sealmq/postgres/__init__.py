@@ -60,6 +60,7 @@ def handle_once(
             a client: a restore of the cluster can undo such a send, and the inbox would then skip the message.
 
     Raises:
+        NeverAgain: The inbox has another body under the message's idempotency key; see `Message.inbox_tag`.
         NotNow: The database or its pool has failed before the handler began, or another transaction has recorded the
             message and has not ended within 100 ms. The logger `sealmq` gets the cause.
         InvalidRequestError: `db` is in a transaction, or the handler has left its transaction unable to commit.
@@ -71,8 +72,9 @@ def handle_once(
     with job.judging_end(), driver.begin_transaction(db) as transaction:
         if job.set_isolation:
             transaction.run_statement(job.set_isolation)
-        added = transaction.run_statement(job.prepare_claim())
-        _inbox.skip_duplicate(added)
+        if transaction.run_statement(job.prepare_claim()) == 0:
+            comparison = job.prepare_comparison()
+            _inbox.skip_duplicate(transaction.run_statement(comparison) if comparison else 0)
         transaction.run_statement(_inbox.FORBID_COMMIT)
         returned = job.call_handler(transaction.db)
         _inbox.refuse_unrun_work(returned)

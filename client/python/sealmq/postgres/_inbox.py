@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from typing import Any, Literal, NoReturn, TypeAlias, TypedDict, get_args
 
 from .._clock import read_clock
-from .._errors import NotNow, SealMQError, make_argument_error
+from .._errors import NeverAgain, NotNow, SealMQError, make_argument_error
 from .._models import Contents, Delivery
 from .._options import check_names
 from ._drivers import make_unfinished_error
@@ -37,12 +37,19 @@ class InboxOptions(TypedDict, total=False):
 # This is claimSQL of the Go package client/postgres.
 _CLAIM = """WITH former AS MATERIALIZED (SELECT current_setting('lock_timeout') AS timeout),
 limited AS MATERIALIZED (SELECT set_config('lock_timeout', '100ms', true) FROM former),
-added AS (INSERT INTO {schema}.inbox (key) SELECT ?::text FROM limited ON CONFLICT DO NOTHING RETURNING 1)
+added AS (INSERT INTO {schema}.inbox (key) SELECT ?::text FROM limited ON CONFLICT DO NOTHING RETURNING 1),
+tagged AS (INSERT INTO {schema}.inbox (key) SELECT key FROM added, nullif(?::text, '') AS key WHERE key IS NOT NULL
+    ON CONFLICT DO NOTHING)
 SELECT n, set_config('lock_timeout', timeout, true), set_config('idle_in_transaction_session_timeout', coalesce(least(
     nullif(?::bigint, 0),
     nullif(1000 * extract(epoch FROM current_setting('idle_in_transaction_session_timeout')::interval), 0)
 ), 0)::bigint::text, true)
 FROM former, (SELECT count(*) AS n FROM added) AS counted"""
+
+# This is otherTagsSQL of that package.
+OTHER_TAGS = """SELECT count(*) FROM {schema}.inbox AS known JOIN {schema}.inbox AS tagged
+    ON tagged.key > known.key || ' ' AND tagged.key < known.key || '!' AND tagged.handled_at = known.handled_at
+WHERE known.key = ?::text AND tagged.key <> ?::text"""
 
 _EARLY_COMMIT = "the handler must leave the commit to handle_once"
 
@@ -80,6 +87,7 @@ class Job:
         self.set_isolation = Statement("SET TRANSACTION ISOLATION LEVEL " + isolation) if isolation else None
         self._schema = quote_schema(options.get("schema"))
         self._key = message.inbox_key
+        self._tag_row = name_tag_row(message)
         self._delivery = message if isinstance(message, Delivery) else None
         self._came_late = self._is_overdue()
         self._has_begun = False
@@ -113,7 +121,11 @@ class Job:
         """Return the statement that inserts the message's key into the inbox, and counts the new rows."""
         seconds = self._delivery._grace_ends - read_clock() if self._delivery else math.inf
         idle = 0 if seconds == math.inf else min(math.ceil(max(seconds, 1) * 1000), _MAX_IDLE_MILLISECONDS)
-        return Statement(_CLAIM, self._schema, (self._key, idle))
+        return Statement(_CLAIM, self._schema, (self._key, self._tag_row, idle))
+
+    def prepare_comparison(self) -> Statement | None:
+        """Return the statement that counts the other tags of a known key, unless the message has no tag."""
+        return Statement(OTHER_TAGS, self._schema, (self._key, self._tag_row)) if self._tag_row else None
 
     def skip_returned_message(self) -> None:
         """Roll back if the handler has asked to get the message again."""
@@ -123,9 +135,23 @@ class Job:
             raise _RollBack
 
 
-def skip_duplicate(added: object) -> None:
-    if added == 0:
-        raise _RollBack
+def name_tag_row(message: Contents) -> str:
+    """Return the row that records the message's inbox tag, or "" if it has none. A test's stand-in needs only a key."""
+    tag = getattr(message, "inbox_tag", None)
+    return f"{message.inbox_key} {tag}" if isinstance(tag, str) and tag else ""
+
+
+def refuse_other_body(other_tags: object) -> None:
+    if other_tags:
+        raise NeverAgain(
+            "id_conflict: the inbox has handled another body under this idempotency key. "
+            "If the message is new work, send it under a new key. Then discard this dead letter"
+        )
+
+
+def skip_duplicate(other_tags: object) -> NoReturn:
+    refuse_other_body(other_tags)
+    raise _RollBack
 
 
 def refuse_async_handler(handler: object) -> None:

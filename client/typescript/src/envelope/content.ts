@@ -30,6 +30,8 @@ export interface Content {
   sharedKey?: Buffer
   /** Identifies a step or the row of an outbox, and takes the place of the message id in the inbox key. */
   inboxToken?: Buffer
+  /** Tells apart the bodies under one idempotency key. With a shared body, it is in the per-mailbox part. */
+  inboxTag?: Buffer
 }
 
 /** Returns the length of n bytes after padding. */
@@ -49,6 +51,7 @@ const traceContext = (b: Buffer) => sized(b, 1, OPTION_MAX, 'a trace context')
 const replyKey = (b: Buffer) => sized(b, 32, 32, 'an identity key')
 const sharedKey = (b: Buffer) => sized(b, 64, 64, 'the key and the hash of a shared body')
 const inboxToken = (b: Buffer) => (isZero(sized(b, TOKEN_BYTES, TOKEN_BYTES, 'an inbox token')) ? undefined : b)
+const inboxTag = (b: Buffer) => (isZero(sized(b, 16, 16, 'an inbox tag')) ? undefined : b)
 const writeLength = (n?: number) => (n ? new Writer(10).varint(BigInt(n)).done() : undefined)
 function readLength(b: Buffer, max: bigint): number {
   const n = parse(b, (r) => r.varint())
@@ -115,6 +118,7 @@ const OPTIONS: Record<number, OptionCodec> = {
     write: (c) => c.sharedKey && sharedKey(c.sharedKey),
   },
   13: { read: (c, b) => (c.inboxToken = inboxToken(b)), write: (c) => c.inboxToken && inboxToken(c.inboxToken) },
+  14: { read: (c, b) => (c.inboxTag = inboxTag(b)), write: (c) => c.inboxTag && inboxTag(c.inboxTag) },
 }
 const TAGS = Object.keys(OPTIONS)
   .map(Number)

@@ -12,6 +12,7 @@ import { promisify } from 'node:util'
 import { isZero, pae, Writer } from '../internal/bytes.js'
 import { decode, passphraseForms } from '../internal/text.js'
 import { DAY, MINUTE, minutes } from '../internal/time.js'
+import type { BodyDigest } from './digest.js'
 import { checkName, fail, parse, readDigest, readLabel, readMinutes, readName, readVersion } from './parse.js'
 import { parseLineage, STEPS_MAX } from './statement.js'
 import { seal, signingKey, unseal } from './suite.js'
@@ -136,6 +137,13 @@ export class Identity {
   /** Returns the tag that identifies a body under a message id. */
   bodyTag(mailboxId: Buffer, id: Buffer, body: Buffer, now = Date.now()): Buffer {
     return this.#mac(pae('sealmq/body-tag/v1', mailboxId, id, body), now)
+  }
+
+  /** Returns the inbox tag of a body in pieces. If it could be a message's own, that is its body tag. */
+  inboxTag(mailboxId: Buffer, id: Buffer, body: BodyDigest, now = Date.now()): Buffer {
+    const { bytes, isHash } = body.read()
+    if (!isHash) return this.bodyTag(mailboxId, id, bytes, now)
+    return this.#mac(pae('sealmq/large-body-tag/v1', mailboxId, id, bytes), now)
   }
 
   #dedupAt(now: number): KeyObject {

@@ -22,13 +22,15 @@ export function share(content: Content): SharedBody {
 }
 
 /** Every recipient has the key, so only the hash keeps one of them from forging a body for the others. */
-export function openShared({ sealed, own: { sharedKey, body } }: SharedBody): Content {
+export function openShared({ sealed, own: { sharedKey, body, inboxTag } }: SharedBody): Content {
   if (!sharedKey || body.length) fail('bad_seal', 'the message is not the per-mailbox part of a fan-out')
   if (!sha256(sealed).equals(sharedKey.subarray(32))) fail('bad_seal', 'the shared body does not match its hash')
   return parseInside(unseal(createSecretKey(sharedKey.subarray(0, 32)), sealed, AAD), (r) => {
     r.count(0)
     const content = readContent(r)
     readPadding(r)
-    return content.sharedKey ? fail('malformed', 'a shared body names another one') : content
+    if (content.sharedKey) fail('malformed', 'a shared body names another one')
+    if (inboxTag || content.inboxTag) content.inboxTag = inboxTag
+    return content
   })
 }

@@ -57,7 +57,7 @@ export function queryOf(db: unknown, schema: string): Query {
   }
 }
 
-const qualify = (statement: string, schema: string): string => statement.replace('{schema}', () => schema)
+const qualify = (statement: string, schema: string): string => statement.replaceAll('{schema}', () => schema)
 
 /** A transaction that `handleOnce` has begun. */
 export interface Transaction {

@@ -27,12 +27,18 @@ export interface InboxOptions {
 // This is claimSQL of the Go package client/postgres.
 const CLAIM = `WITH former AS MATERIALIZED (SELECT current_setting('lock_timeout') AS timeout),
 limited AS MATERIALIZED (SELECT set_config('lock_timeout', '100ms', true) FROM former),
-added AS (INSERT INTO {schema}.inbox (key) SELECT ?::text FROM limited ON CONFLICT DO NOTHING RETURNING 1)
+added AS (INSERT INTO {schema}.inbox (key) SELECT ?::text FROM limited ON CONFLICT DO NOTHING RETURNING 1),
+tagged AS (INSERT INTO {schema}.inbox (key) SELECT key FROM added, nullif(?::text, '') AS key WHERE key IS NOT NULL
+  ON CONFLICT DO NOTHING)
 SELECT n, set_config('lock_timeout', timeout, true), set_config('idle_in_transaction_session_timeout', coalesce(least(
   nullif(?::bigint, 0),
   nullif(1000 * extract(epoch FROM current_setting('idle_in_transaction_session_timeout')::interval), 0)
 ), 0)::bigint::text, true)
 FROM former, (SELECT count(*) AS n FROM added) AS counted`
+// This is otherTagsSQL of that package.
+const OTHER_TAGS = `SELECT count(*) FROM {schema}.inbox AS known JOIN {schema}.inbox AS tagged
+  ON tagged.key > known.key || ' ' AND tagged.key < known.key || '!' AND tagged.handled_at = known.handled_at
+WHERE known.key = ?::text AND tagged.key <> ?::text`
 // A COMMIT runs the query of such a cursor. That fails, so the inbox's row cannot commit with a part of the work.
 const FORBID_COMMIT = `DECLARE sealmq_inbox CURSOR WITH HOLD
 FOR SELECT current_setting('the handler must leave the commit to handleOnce')`
@@ -50,6 +56,9 @@ const MAX_IDLE = 2 ** 31 - 1
  * Calls `handler` in a transaction that also records the message in the inbox, and commits it unless the handler throws
  * or returns the message. If the message is recorded already, the handler is not called. Await it in the handler of
  * `work`, which then acknowledges the message after the commit. `pool` is a `Pool` of pg, or a Knex instance.
+ *
+ * If the inbox has another body under the message's idempotency key, the call makes the message a dead letter, and
+ * throws `id_conflict`; see `Message.inboxTag`.
  *
  * The handler must not end the transaction. It sends onward with `send` of this module, and never with a client: a
  * restore of the cluster can undo such a send, and the inbox would then skip the message.
@@ -101,6 +110,7 @@ async function prepareJob(
       await query(FORBID_COMMIT)
       return transaction
     }
+    await refuseOtherBody(query, message)
   } catch (e) {
     await transaction.end()
     throw e
@@ -121,6 +131,7 @@ async function awaitDatabase(message: Message, preparing: Promise<Transaction | 
     return await Promise.race([preparing, overdue.promise])
   } catch (e) {
     preparing.then((late) => late?.end(), ignore)
+    if (isCode(e, 'id_conflict')) message.reject?.({ final: true, cause: e }).catch(ignore)
     if (e instanceof SealMQError || e instanceof TypeError || WRONG_CALL.test(`${stateOf(e)}`))
       throw explainError(e, 'inbox')
     message.retry?.({ delay: POSTPONE_FOR }).catch(ignore) // The first verdict counts, so the error adds no failure.
@@ -152,6 +163,18 @@ function isReturned(message: Message): boolean {
 async function claimKey(query: Query, message: Message): Promise<boolean> {
   const endsBy = heldOf(message)?.graceEnds
   const idle = endsBy ? Math.min(Math.ceil(Math.max(endsBy - performance.now(), SECOND)), MAX_IDLE) : 0
-  const { rows } = await query(CLAIM, [message.inboxKey, idle])
+  const { rows } = await query(CLAIM, [message.inboxKey, nameTagRow(message), idle])
   return Number(rows[0].n) > 0
+}
+
+/** Returns the row that records the message's inbox tag, or '' if it has none. */
+const nameTagRow = ({ inboxKey, inboxTag }: Message): string => (inboxTag ? `${inboxKey} ${inboxTag}` : '')
+
+/** Throws if the known key was recorded with another tag. Without two tags, it cannot tell. */
+async function refuseOtherBody(query: Query, message: Message): Promise<void> {
+  if (!message.inboxTag) return
+  const { rows } = await query(OTHER_TAGS, [message.inboxKey, nameTagRow(message)])
+  if (Number(rows[0].count) === 0) return
+  const hint = 'If the message is new work, send it under a new key. Then discard this dead letter'
+  throw new SealMQError('id_conflict', 'the inbox has handled another body under this idempotency key', { hint })
 }

@@ -7,6 +7,7 @@ import socket
 import time
 from contextlib import suppress
 from functools import partial
+from types import SimpleNamespace
 
 import psycopg
 import pytest
@@ -39,6 +40,21 @@ async def test_a_message_takes_effect_once_also_in_another_schema(site, count_ro
         await site.send(db, "a", "", schema=odd)
     assert count_rows() == [1, 2, 2]
     assert read_value("SELECT key FROM sealmq.inbox") == message.inbox_key
+
+
+async def test_another_body_under_a_known_key_is_never_tried_again(site, count_rows, read_value):
+    mailbox = await site.fill_mailbox()
+    await site.receive(mailbox)
+    await site.settle(site.mq.send(mailbox, "refunded", idempotency_key="order-17"))
+    refund, handler = await site.receive(mailbox), partial(charge, site)
+    paid = SimpleNamespace(inbox_key=refund.inbox_key, inbox_tag="a" * 32)
+    for copy in [paid, paid, SimpleNamespace(inbox_key=refund.inbox_key)]:
+        await site.handle_once(copy, handler)
+    with pytest.raises(sealmq.NeverAgain, match=r"^id_conflict"):
+        await site.handle_once(refund, handler)
+    read_value("DELETE FROM sealmq.inbox WHERE key LIKE '% % % %' RETURNING 1")
+    await site.handle_once(refund, handler)
+    assert count_rows() == [1, 1, 1]
 
 
 async def test_a_transaction_that_cannot_commit_is_neither_recorded_nor_acknowledged(site, count_rows):

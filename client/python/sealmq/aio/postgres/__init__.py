@@ -56,8 +56,9 @@ async def _run_job(driver: AsyncDriver, db: object, job: _inbox.Job) -> None:
         async with driver.begin_transaction(db) as transaction:
             if job.set_isolation:
                 await transaction.run_statement(job.set_isolation)
-            added = await transaction.run_statement(job.prepare_claim())
-            _inbox.skip_duplicate(added)
+            if await transaction.run_statement(job.prepare_claim()) == 0:
+                comparison = job.prepare_comparison()
+                _inbox.skip_duplicate(await transaction.run_statement(comparison) if comparison else 0)
             await transaction.run_statement(_inbox.FORBID_COMMIT)
             returned = await _await_handler(job.call_handler, transaction.db)
             _inbox.refuse_unrun_work(returned)

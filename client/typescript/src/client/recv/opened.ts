@@ -55,6 +55,7 @@ export abstract class Opened {
   /** The name in the sender's certificate. It is empty for an imported message. */
   readonly principal: string
   readonly #inboxToken?: Buffer
+  readonly #inboxTag?: Buffer
 
   constructor({ mailbox, item, content, sender, trust, signed }: Unsealed, attempt: number) {
     this.mailbox = mailbox
@@ -78,6 +79,7 @@ export abstract class Opened {
     this.storedAt = new Date(Number(item.stored_millis))
     this.principal = sender.principal
     this.#inboxToken = content.inboxToken
+    this.#inboxTag = content.inboxToken ? undefined : content.inboxTag
     if (this.large) Object.defineProperty(this, 'body', LARGE_BODY)
   }
 
@@ -87,6 +89,15 @@ export abstract class Opened {
    */
   get inboxKey(): string {
     return inboxKeyOf(this.mailbox, this.sender, this.id, this.#inboxToken)
+  }
+
+  /**
+   * Tells apart the bodies that a sender has sent under one idempotency key: a message with a known `inboxKey` and
+   * another tag is no duplicate. Only the sender can compute it. A step, the row of an outbox, a message without a key
+   * and one from release 0.7.0 or earlier have none, so that the inbox key alone decides.
+   */
+  get inboxTag(): string | undefined {
+    return this.#inboxTag && hex(this.#inboxTag)
   }
 
   protected abstract download(call: CallOptions): Readable

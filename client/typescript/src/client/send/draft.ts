@@ -1,4 +1,5 @@
 // A message as the program has given it, checked and copied.
+import type { BodyDigest } from '../../envelope/digest.js'
 import { type Content, compressed, LIFE_MAX, type SharedBody } from '../../envelope/index.js'
 import { idempotencyKeyOf } from '../../envelope/step.js'
 import { KEY_MAX } from '../../internal/limits.js'
@@ -116,6 +117,8 @@ export interface Draft {
 
 /** What a piece or a large message has beyond an ordinary message. */
 export interface UploadPart {
+  /** The whole body, for the message that follows the pieces. */
+  body?: BodyDigest
   link: Link
   /** The id of a piece. */
   id?: Buffer

@@ -141,11 +141,19 @@ export class Sealer {
     if (draft.upload) this.#link(header, draft.upload)
     try {
       const content = this.#contentOf(draft, header)
-      const sealed = session.seal(encode(clearHeader, header), content)
+      const inboxTag = this.#findInboxTag(draft, id, body_tag)
+      const sealed = session.seal(encode(clearHeader, header), inboxTag ? { ...content, inboxTag } : content)
       return { session: 0, keyed: isKeyed(draft), header, body_tag, sealed, options }
     } catch (e) {
       throw asError(e, e instanceof WireError && e.reason === 'limit' ? 'too_large' : 'bad_request')
     }
+  }
+
+  /** Only a message with an application's idempotency key has an inbox tag. */
+  #findInboxTag({ key, step, upload, content }: Draft, id: Buffer, bodyTag: Buffer): Buffer | undefined {
+    if (key === undefined || step) return undefined
+    if (!upload?.body) return bodyTag
+    return this.box.core.identity.inboxTag(this.known.ref.id, id, upload.body, Number(content.sent))
   }
 
   /** Chooses the form of the content. If that is a per-mailbox part, it says so in the header. */

@@ -1,6 +1,7 @@
 // Sends a body of any length: first its pieces, a few at a time, and then the message that names the last one.
 import { randomBytes } from 'node:crypto'
 import { setImmediate as nextTurn } from 'node:timers/promises'
+import { BodyDigest } from '../../envelope/digest.js'
 import { BODY_MAX, COMPRESSION_MAX } from '../../envelope/index.js'
 import { EMPTY, unhex } from '../../internal/bytes.js'
 import { DAY, HOUR, MINUTE, SECOND } from '../../internal/time.js'
@@ -47,6 +48,8 @@ export class Upload {
   #keyedId = ZERO_ID
   /** What the cluster has from `#next` on. It has no ids once a piece has differed. */
   #has: Fields<'upload_info'> = { stored: false, ids: [], options: [] }
+  /** It takes in the body only if that has a key. */
+  readonly #body = new BodyDigest()
   #bytes = 0
   #resumed = 0
 
@@ -131,7 +134,8 @@ export class Upload {
       const options = { ...this.options, compress: false }
       const last = draft(this.box.core.nodes, this.#next.previous, options, this.traceHeaders)
       last.content.largeBytes = this.#bytes
-      return await this.#send({ ...last, upload: { link: { ...this.#next, piece: false }, ...this.#keys } })
+      const link = { ...this.#next, piece: false }
+      return await this.#send({ ...last, upload: { link, body: this.#body, ...this.#keys } })
     } catch (e) {
       if (this.options.key === undefined || isCode(e, 'too_large', 'id_conflict')) await this.#takeBack()
       throw e
@@ -164,6 +168,7 @@ export class Upload {
     const id = identity.bodyTag(this.#known.ref.id, link.previous, content, this.#began)
     this.#next = { ...link, index: link.index + 1, previous: id }
     this.#bytes += content.length
+    if (this.options.key !== undefined) this.#body.add(content)
     if (this.#has.stored || this.#has.ids.shift()?.equals(id)) {
       this.#resumed = this.#bytes
       if (!this.#has.stored && !this.#has.ids.length) await retry(life, this.options, 'asks', () => this.#look())
