@@ -55,7 +55,8 @@ def handle_once(
 
     Args:
         db: A connection of Django, a pool or Connection of psycopg, or an Engine, sessionmaker, scoped_session, Session
-            or Connection of SQLAlchemy. A connection or a session must be in no transaction.
+            or Connection of SQLAlchemy. A connection or a session must be in no transaction. Only in a test, a
+            session may join one with `join_transaction_mode="create_savepoint"`.
         handler: Takes the connection or the session, and cannot commit it. It sends onward with `send`, and never with
             a client: a restore of the cluster can undo such a send, and the inbox would then skip the message.
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from typing import Any
@@ -12,7 +14,7 @@ from sqlalchemy.exc import UnboundExecutionError
 from sqlalchemy.orm import Session, scoped_session, sessionmaker
 
 from .._errors import make_config_error
-from ._drivers import make_open_error, make_outside_error, make_type_error, reserving
+from ._drivers import make_open_error, make_outside_error, make_type_error, make_unfinished_error, reserving
 from ._statements import Statement
 from ._undecided import watch_send
 
@@ -101,9 +103,12 @@ def begin_transaction(db: Any) -> Iterator[Transaction]:
         stack.enter_context(reserving(db))
         # A session would return its own connection to the pool before the autocommit mode could be restored.
         bind = _find_bind(db) if isinstance(db, Session) else db
-        if db.in_transaction() or (isinstance(bind, Connection) and bind.in_transaction()):
+        if db.in_transaction():
             raise make_open_error()
         _check_dialect(bind)
+        if isinstance(bind, Connection) and bind.in_transaction():
+            yield stack.enter_context(_begin_in_test(db, bind))
+            return
         connection = stack.enter_context(bind.connect()) if isinstance(bind, Engine) else bind
         afterwards = stack.enter_context(ExitStack())
         # A check that fails after the handler's rollback begins a transaction, which this ends.
@@ -115,6 +120,33 @@ def begin_transaction(db: Any) -> Iterator[Transaction]:
                 afterwards.callback(_set_level, connection, "AUTOCOMMIT")
                 _set_level(connection, connection.default_isolation_level)
             yield Transaction(db, connection)
+
+
+@contextmanager
+def _begin_in_test(db: Session | Connection, connection: Connection) -> Iterator[Transaction]:
+    """Begin a savepoint in the outer transaction of SQLAlchemy's recipe for tests.
+
+    A program can have such a session too. It is refused, because its message would be acknowledged before the commit.
+    """
+    if not isinstance(db, Session) or db.join_transaction_mode != "create_savepoint" or not _is_test_running():
+        raise make_open_error()
+    with db.begin() as savepoint:
+        db.connection(bind_arguments={"bind": connection})
+        yield _TestTransaction(db, connection)
+        if not savepoint.is_active:  # The server lets a handler release a savepoint, unlike a commit.
+            raise make_unfinished_error()
+
+
+class _TestTransaction(Transaction):
+    def run_statement(self, statement: Statement) -> object:
+        if statement.template.startswith("SET TRANSACTION"):
+            return None  # The test has begun the transaction.
+        return super().run_statement(statement)
+
+
+def _is_test_running() -> bool:
+    """pytest sets a variable for each test, and unittest's runner registers its result for as long as that lives."""
+    return "PYTEST_CURRENT_TEST" in os.environ or bool(getattr(sys.modules.get("unittest.signals"), "_results", None))
 
 
 def _find_bind(session: Session) -> Engine | Connection:

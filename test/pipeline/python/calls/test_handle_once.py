@@ -1,10 +1,13 @@
 """The receiving call."""
 
 import asyncio
+import gc
+import io
 import itertools
 import os
 import socket
 import time
+import unittest
 from contextlib import suppress
 from functools import partial
 from types import SimpleNamespace
@@ -163,6 +166,41 @@ async def test_errors_name_their_cause(site, count_rows):
 async def test_a_session_that_would_join_an_open_transaction_is_refused(site):
     with site.pool.begin() as connection, pytest.raises(sealmq.InvalidRequestError, match="already open"):
         await site.handle_once(await site.receive(), partial(charge, site), orm.Session(connection))
+
+
+@pytest.mark.only("SQLAlchemy", "session")
+async def test_only_a_test_may_use_a_session_inside_an_outer_transaction(site, count_rows, monkeypatch, caplog):
+    async def commit_early(db):
+        await charge(site, db)
+        await site.settle(db.commit())
+
+    async def fail(db):
+        await charge(site, db)
+        raise KeyError
+
+    message, handler = await site.receive(), partial(charge, site)
+    connection = await site.settle(site.plain_engine.connect())
+    outer = await site.settle(connection.begin())
+    session = site.make_sessions(connection, join_transaction_mode="create_savepoint")()
+    with pytest.raises(KeyError):
+        await site.handle_once(message, fail, session)
+    for _ in range(2):
+        await site.handle_once(message, handler, session, isolation="serializable")
+    assert await site.run(connection, "SELECT count(*) FROM charges") == 1
+    with pytest.raises(sealmq.InvalidRequestError, match="has failed or has ended"):
+        await site.handle_once(await site.receive(), commit_early, session)
+    monkeypatch.delenv("PYTEST_CURRENT_TEST")
+    with pytest.raises(sealmq.InvalidRequestError, match="already open"):
+        await site.handle_once(message, handler, session)
+    if not site.is_async:
+        case = unittest.FunctionTestCase(lambda: sealmq.postgres.handle_once(session, message, print))
+        assert unittest.TextTestRunner(io.StringIO()).run(case).wasSuccessful()
+        gc.collect()
+    monkeypatch.undo()
+    for end in (session.close, outer.rollback, connection.close):
+        await site.settle(end())
+    assert count_rows() == [0, 0, 0]
+    assert "were not sent" not in caplog.text
 
 
 async def test_work_that_has_not_run_is_not_committed(site, count_rows):
