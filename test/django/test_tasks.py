@@ -191,15 +191,13 @@ def test_tasks_wait_for_their_inbox_without_failing(project, mq):
 
 def test_another_task_under_a_known_key_becomes_a_dead_letter(project, mq):
     mq.ensure_mailbox(BOX)
-    project.start_worker()
     mq.send(BOX, encode_call("shop.tasks.note", "first"), idempotency_key="first")
-    eventually(lambda: project.ask("SELECT count(*) FROM sealmq.inbox") == 2)
     for name in ("note", "beget_once"):
-        sent = mq.send(BOX, encode_call(f"shop.tasks.{name}", "second"), idempotency_key=name, delay=3600)
+        sent = mq.send(BOX, encode_call(f"shop.tasks.{name}", "second"), idempotency_key=name)
         project.database.execute(f"""INSERT INTO sealmq.inbox
             VALUES ('{BOX} shop {sent.id}'), ('{BOX} shop {sent.id} {"a" * 32}')""")
-    project.run(f"sealmq mailbox retry {BOX} --all")
-    eventually(lambda: mq.show_mailbox(BOX).dead == 2)
+    project.start_worker()
+    eventually(lambda: mq.show_mailbox(BOX).dead == 2 and project.ask("SELECT count(*) FROM sealmq.inbox") == 6)
     assert [letter.last_error.startswith("id_conflict") for letter in mq.dead_letters(BOX)] == [True, True]
     assert project.list_notes() == ["first"]
 
