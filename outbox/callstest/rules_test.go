@@ -142,7 +142,8 @@ func TestInvalidMessagesLeaveTheTransactionIntact(t *testing.T) {
 					continue
 				}
 				err := t.send(s.Context(), m)
-				if !errors.Is(err, client.CodeBadRequest) || !regexp.MustCompile("(?i)"+cause).MatchString(err.Error()) {
+				if !errors.Is(err, client.CodeBadRequest) ||
+					!regexp.MustCompile("(?i)"+cause).MatchString(err.Error()) {
 					s.Errorf("refused sample %d of %s: %v", i, cause, err)
 				}
 			}

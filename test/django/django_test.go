@@ -31,7 +31,8 @@ func TestDjango(t *testing.T) {
 				t.Parallel()
 				pytest := exec.CommandContext(t.Context(), python, "-m", "pytest", "-k", *selectFlag,
 					"--basetemp", t.TempDir(), file)
-				pytest.Env = append(os.Environ(), "POSTGRES_URL="+server.CreateDatabase(t), "SERVER_LOG="+server.LogFile())
+				pytest.Env = append(os.Environ(), "POSTGRES_URL="+server.CreateDatabase(t),
+					"SERVER_LOG="+server.LogFile())
 				output, _ := pytest.CombinedOutput()
 				t.Logf("%s", output)
 				const noneSelected = 5

@@ -21,7 +21,8 @@ func runCallTests(t *testing.T, commandLine ...string) {
 	url := server.CreateDatabase(t)
 	released, err := os.ReadFile("../../outbox/testdata/0.7.0.sql")
 	check(t, err)
-	pgtest.Query(t, url, "CREATE ROLE app; CREATE ROLE relay;"+string(released)+"ALTER SCHEMA sealmq RENAME TO version1")
+	pgtest.Query(t, url, "CREATE ROLE app; CREATE ROLE relay")
+	pgtest.Query(t, url, string(released)+"ALTER SCHEMA sealmq RENAME TO version1")
 	for _, schema := range []string{outbox.DefaultSchema, oddSchema} {
 		db, err := outbox.Open(url, schema)
 		check(t, err)
