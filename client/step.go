@@ -25,9 +25,9 @@ func (m *Message) InboxKey() string {
 	return envelope.InboxKey(m.Mailbox, m.Sender, m.ID, m.token)
 }
 
-// InboxTag returns 32 hexadecimal digits that tell apart the bodies which a sender has sent under one idempotency [Key].
-// A message with a known [Message.InboxKey] and another tag is no duplicate. Only the sender can compute a tag, so it
-// lets nobody guess the body.
+// InboxTag returns 32 hexadecimal digits that tell apart the bodies which a sender has sent under one [Key]. A message
+// with a known [Message.InboxKey] and another tag is no duplicate. Only the sender can compute a tag, so it lets nobody
+// guess the body.
 //
 // It is empty for a message without such a key, for a step, for the row of an outbox, with [BodyMayDiffer], and if the
 // sender is of release 0.7.0 or earlier. The inbox key alone then decides.
