@@ -1,6 +1,7 @@
 package outbox
 
 import (
+	"errors"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -23,6 +24,9 @@ func (t *term) sealOldRows() {
 		isDone, err = t.sealOldBatch(&from)
 		pause := time.Since(began)
 		if t.stopping.Err() != nil {
+			return
+		} else if errors.Is(err, errTermEnded) {
+			t.end(err)
 			return
 		}
 		if (err != nil) != hasFailed {
