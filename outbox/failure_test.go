@@ -33,7 +33,7 @@ func TestStandbyTakesOverFromADeadMachine(t *testing.T) {
 		{"renewing the lease", "SET lease_until", false},
 		{"renewing it through a pooler", "SET lease_until", true},
 		{"opening an attempt", "(destination, ids,", false},
-		{"keeping sent rows", "greatest($4, now())", false},
+		{"keeping sent rows", "greatest($8, now())", false},
 		{"pruning", "WITH pruned", false},
 		{"a command", "SET term = gen_random_uuid(), history", false},
 	} {

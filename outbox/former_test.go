@@ -68,7 +68,7 @@ func TestRestoreRepeatsNoRowOfAFormerServiceUnasked(t *testing.T) {
 	if resent := Try(s.Resend(ctx, status.LackingFrom, "box")).In(t); resent.Twice != 1 || s.status().Lacking != 1 {
 		t.Errorf("%+v are resent, and the status is %+v", resent, s.status())
 	}
-	s.expect("box", "a1")
+	s.expect("box", "a1 b1")
 	Try(s.Resend(ctx, status.LackingFrom, "other")).In(t)
 	s.expect("other", "a1")
 	if loss := s.status().Loss; loss != (Period{}) {
