@@ -3,6 +3,7 @@ package outbox
 import (
 	"cmp"
 	"errors"
+	"slices"
 
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/codec"
@@ -30,6 +31,8 @@ func (k *dataKeys) sealRow(dst []byte, r *row, destination string) ([]byte, erro
 		content = codec.AppendBytes(content, field)
 	}
 	content = append(codec.AppendUvarint(content, uint64(size)), body...)
+	// The cipher would grow dst by only as much as it needs, and so copy a batch once for each row.
+	dst = slices.Grow(dst, len(content)+rowOverheadBytes/4)
 	return k.byID[k.newest].Seal(dst, r.token, cmp.Or(r.topic, destination), content)
 }
 
