@@ -39,7 +39,8 @@ func isConnectionLimit(err error) bool {
 // isRefusedLogin reports whether the server or PgBouncer has refused the user or the password.
 func isRefusedLogin(err error) bool {
 	state := findSQLState(err)
-	return strings.HasPrefix(state, "28") || state != "" && strings.Contains(describeCause(err), "authentication failed")
+	return strings.HasPrefix(state, "28") ||
+		state != "" && strings.Contains(describeCause(err), "authentication failed")
 }
 
 // concernsRows reports whether a transaction has failed because of the rows that it has touched: they are locked, or
