@@ -42,7 +42,7 @@ type Config struct {
 	Keep   time.Duration // how long sent rows stay
 	Lease  time.Duration // how long a dead replica keeps the others waiting
 	Poll   time.Duration // a fixed pause between two polls; zero lets the relay wait in the database
-	Owners []string      // subscribers that need no title; see [client.AllowOwners]
+	Owners []string      // whose copies wait like any other row; see [client.AllowOwners]
 	// RequireAll makes a topic's row wait for a subscriber without a title, and not only that subscriber's copy.
 	RequireAll bool
 	// FormerCredentials are the paths of credentials files whose keys may open kept rows.

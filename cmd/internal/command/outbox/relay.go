@@ -45,7 +45,7 @@ func (o *command) newRelay() *cobra.Command {
 	flags.DurationVar(&config.Poll, "poll", 0,
 		"pause for this long between two searches, instead of waiting for new rows in the database")
 	flags.StringArrayVar(&config.Owners, "owner", nil,
-		"treat the identity `NAME` as a subscriber even without a title (repeatable)")
+		"let the copies for the identity `NAME` wait for its title beyond --keep, unencrypted (repeatable)")
 	flags.BoolVar(&config.RequireAll, "require-all", false,
 		"let a whole topic wait for a subscriber without a title")
 	flags.StringArrayVar(&config.FormerCredentials, "former-credentials", nil,
