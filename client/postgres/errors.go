@@ -5,6 +5,7 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/internal/errs"
+	"github.com/sealmq/sealmq/internal/sys/shell"
 )
 
 // These are the SQLSTATE codes that the package tells apart.
@@ -34,15 +35,19 @@ func findState(err error) string {
 }
 
 // explainError adds a code and a hint to the errors of a statement on the outbox or the inbox, as far as it knows them.
-func explainError(err error, table string) error {
+func (o options) explainError(err error, table string) error {
+	command := "sealmq outbox init"
+	if o.schema != defaultSchema {
+		command += " --schema " + shell.Quote(o.schema)
+	}
 	switch findState(err) {
 	case stateNoTable, stateNoSchema:
 		e := errs.New(client.CodeConfig, err, "the database has no %s in this schema", table)
-		e.Hint = "Create it with sealmq outbox init, or name its schema with postgres.Schema"
+		e.Hint = "Create it with " + command + ", or name its schema with postgres.Schema"
 		return e
 	case stateNoPrivilege:
 		e := errs.New(client.CodeConfig, err, "the database's role may not use the %s", table)
-		e.Hint = "Grant that with: sealmq outbox init --app-role ROLE"
+		e.Hint = "Grant that with: " + command + " --app-role ROLE"
 		return e
 	case stateCheckViolation:
 		return errs.New(client.CodeBadRequest, err, "the outbox has refused the message")

@@ -59,7 +59,7 @@ func runOnce(ctx context.Context, m *client.Message, o options,
 	}
 	tx, handle, err := begin()
 	if err != nil {
-		return judgeEarlyError(ctx, err)
+		return o.judgeEarlyError(ctx, err)
 	}
 	defer tx.rollBack(ctx)
 	handler := func(context.Context, *client.Message) error { return handle() }
@@ -87,7 +87,7 @@ type inbox struct {
 func (in inbox) Do(ctx context.Context, _ string, handle func(context.Context) error) error {
 	isNew, err := in.prepareJob(ctx)
 	if err != nil {
-		return judgeEarlyError(ctx, err)
+		return in.judgeEarlyError(ctx, err)
 	} else if !isNew {
 		return in.refuseOtherBody(ctx)
 	}
@@ -142,10 +142,10 @@ var wrongCallState = regexp.MustCompile(`^(22|23|3F|42)`)
 
 // judgeEarlyError returns what an error means that has come before the handler. Unless the call is wrong or was
 // cancelled, it postpones the message.
-func judgeEarlyError(ctx context.Context, err error) error {
+func (o options) judgeEarlyError(ctx context.Context, err error) error {
 	state := findState(err)
 	if errors.Is(err, client.CodeConfig) || wrongCallState.MatchString(state) || ctx.Err() == context.Canceled {
-		return explainError(err, "inbox")
+		return o.explainError(err, "inbox")
 	}
 	cause, hint := errs.ErrInboxUnavailable, "Check the database, and the pool's address, password and size"
 	switch state {
@@ -196,7 +196,7 @@ func (in inbox) refuseOtherBody(ctx context.Context) error {
 	}
 	var others int64
 	if err := in.tx.queryRow(ctx, in.qualify(otherTagsSQL), in.m.InboxKey(), tagRow).Scan(&others); err != nil {
-		return judgeEarlyError(ctx, err)
+		return in.judgeEarlyError(ctx, err)
 	} else if others == 0 {
 		return nil
 	}

@@ -5,6 +5,8 @@ import (
 	"strings"
 )
 
+const defaultSchema = "sealmq"
+
 // Option changes a call of this package.
 type Option func(*options)
 
@@ -21,7 +23,7 @@ func Schema(name string) Option { return func(o *options) { o.schema = name } }
 func Isolation(level sql.IsolationLevel) Option { return func(o *options) { o.isolation = level } }
 
 func collectOptions(all []Option) options {
-	o := options{schema: "sealmq"}
+	o := options{schema: defaultSchema}
 	for _, option := range all {
 		if option != nil {
 			option(&o)

@@ -19,22 +19,24 @@ import (
 // An invalid message is refused with [client.CodeBadRequest] before any statement, so the transaction can go on. Roll
 // it back after any other error, such as [client.CodeConfig] for a missing table or grant.
 func Send(ctx context.Context, tx Tx, m Message, opts ...Option) error {
-	statement, args, err := m.prepareInsert(ctx, collectOptions(opts))
+	o := collectOptions(opts)
+	statement, args, err := m.prepareInsert(ctx, o)
 	if err != nil {
 		return err
 	}
 	_, err = tx.ExecContext(ctx, statement, args...)
-	return explainError(err, "outbox")
+	return o.explainError(err, "outbox")
 }
 
 // SendPgx is [Send] for a pgx.Tx.
 func SendPgx[Tag any, Result PgxRow](ctx context.Context, tx PgxTx[Tag, Result], m Message, opts ...Option) error {
-	statement, args, err := m.prepareInsert(ctx, collectOptions(opts))
+	o := collectOptions(opts)
+	statement, args, err := m.prepareInsert(ctx, o)
 	if err != nil {
 		return err
 	}
 	_, err = tx.Exec(ctx, statement, avoidSimpleProtocol(tx, args)...)
-	return explainError(err, "outbox")
+	return o.explainError(err, "outbox")
 }
 
 // insertSQL has only parameters of the types that all drivers pass alike.

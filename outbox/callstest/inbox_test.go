@@ -326,7 +326,8 @@ func TestDatabaseFreesTheKeyOfAWorkerThatIsGone(t *testing.T) {
 func TestHandleOnceNamesWhatIsWrong(t *testing.T) {
 	withDrivers(t, func(s site) {
 		for cause, option := range map[string]postgres.Option{
-			"sealmq outbox init": postgres.Schema("other"), "isolation level": postgres.Isolation(sql.LevelSnapshot),
+			"sealmq outbox init --schema 'My box'": postgres.Schema("My box"),
+			"isolation level":                      postgres.Isolation(sql.LevelSnapshot),
 		} {
 			r := s.deliver(1, func(t tx, _ *client.Message) error { return charge(t) }, option)
 			if r.Verdict != client.VerdictFailed || !strings.Contains(r.Err.Error(), cause) {

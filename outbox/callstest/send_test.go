@@ -101,8 +101,8 @@ func TestSendNamesWhatIsWrong(t *testing.T) {
 			"must be UTF-8": {
 				postgres.Message{To: "a", Headers: client.Headers{"h": "\xff"}}, nil, client.CodeBadRequest,
 			},
-			"sealmq outbox init": {postgres.Message{To: "a"}, postgres.Schema("other"), client.CodeConfig},
-			"isolation level":    {postgres.Message{To: "a"}, postgres.Isolation(6), client.CodeConfig},
+			"init --schema other": {postgres.Message{To: "a"}, postgres.Schema("other"), client.CodeConfig},
+			"isolation level":     {postgres.Message{To: "a"}, postgres.Isolation(6), client.CodeConfig},
 		} {
 			t := s.begin()
 			c.m.Body = []byte("secret")

@@ -98,7 +98,7 @@ for (const [name, open, url] of [
     test('handleOnce names what is wrong', async () => {
       const message = await receiveOne(await fillMailbox())
       await transact((db) => assert.rejects(handleOnce(db, message, charge), /needs a pool/))
-      await assert.rejects(handleOnce(pool, message, charge, { schema: 'other' }), /sealmq outbox init/)
+      await assert.rejects(handleOnce(pool, message, charge, { schema: 'other' }), /outbox init --schema other/)
       await assert.rejects(handleOnce(pool, message, charge, { isolation: 'x; DROP' }), /isolation must be/)
       assert.equal(await countRows(), '0 0 0')
     })

@@ -67,7 +67,7 @@ for (const [name, open, url] of [
         [/^bad_request.*JSON\.stringify/, 'a', { secret: 1 }],
         [/^bad_request.*header/, 'a', 'secret', { headers: { h: 1 } }],
         [/^bad_request.*key/, 'a', 'secret', { key: 'k' }],
-        [/^config.*sealmq outbox init/s, 'a', 'secret', { schema: 'other' }],
+        [/^config.*sealmq outbox init --schema 'My "box"'/s, 'a', 'secret', { schema: 'My "box"' }],
       ]) {
         await assert.rejects(
           transact((db) => send(db, destination, body, options)),

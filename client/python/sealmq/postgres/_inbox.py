@@ -109,7 +109,7 @@ class Job:
             raise
         except Exception as error:
             if not self._has_begun:
-                raise_early_error(error)
+                raise_early_error(error, self._schema)
             if find_state(error) == "42704" and _EARLY_COMMIT in str(find_driver_error(error)):
                 raise make_unfinished_error() from error
             raise
@@ -168,7 +168,7 @@ def refuse_unrun_work(returned: object) -> None:
         raise TypeError("the handler is a generator, so its code has not run")
 
 
-def raise_early_error(error: Exception) -> NoReturn:
+def raise_early_error(error: Exception, schema: str) -> NoReturn:
     """Raise what an error means that has come before the handler. A failure of the database postpones the message."""
     if find_state(error) in _LOCKED_STATES:
         _log.warning(
@@ -179,7 +179,7 @@ def raise_early_error(error: Exception) -> NoReturn:
     if _is_outage(error):
         cause = find_driver_error(error)  # SQLAlchemy's own text has the statement's values.
         raise postpone_message(f"{type(cause).__name__}: {cause}") from error
-    if explained := explain_setup(error, "inbox"):
+    if explained := explain_setup(error, "inbox", schema):
         raise explained from error
     raise error
 

@@ -92,7 +92,7 @@ def run_insert(db: object, insert: Statement) -> None:
     driver: Driver = find_driver(db, "sealmq.postgres")
     transaction = driver.join_transaction(db)
     transaction.flush_changes()
-    with explaining_errors():
+    with explaining_errors(insert):
         transaction.insert_row(insert)
 
 
@@ -181,7 +181,7 @@ def _count_bytes(headers: Mapping[str, str]) -> int:
 
 
 @contextmanager
-def explaining_errors() -> Iterator[None]:
+def explaining_errors(insert: Statement) -> Iterator[None]:
     """Name the cause if the INSERT fails. Other errors, such as a lost connection, stay those of the driver."""
     try:
         yield
@@ -194,6 +194,6 @@ def explaining_errors() -> Iterator[None]:
             raise make_config_error(detail, NO_COPY_HINT) from error
         if state.startswith("22"):  # The server's text can quote the value.
             raise make_argument_error(f"the database cannot store a value of the message (SQLSTATE {state})") from None
-        if explained := explain_setup(error, "outbox"):
+        if explained := explain_setup(error, "outbox", insert.schema):
             raise explained from error
         raise

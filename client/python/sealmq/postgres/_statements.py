@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from dataclasses import dataclass, field
 
 from .._errors import SealMQError, make_argument_error, make_config_error
@@ -48,13 +49,16 @@ def find_state(error: BaseException) -> str:
     return str(getattr(cause, "sqlstate", None) or getattr(cause, "pgcode", None) or "")
 
 
-def explain_setup(error: BaseException, table: str) -> SealMQError | None:
-    """Return the error for a missing table or grant, if that is the cause."""
-    state = find_state(error)
+def explain_setup(error: BaseException, table: str, schema: str) -> SealMQError | None:
+    """Return the error for a missing table or grant, if that is the cause. `quote_schema` has made the schema."""
+    state, command = find_state(error), "sealmq outbox init"
+    name = schema.removeprefix('"').removesuffix('"').replace('""', '"')
+    if name != DEFAULT_SCHEMA:
+        command += f" --schema {shlex.quote(name)}"
     if state in ("42P01", "3F000"):
-        hint = "Create it with sealmq outbox init, or name its schema with the option schema"
+        hint = f"Create it with {command}, or name its schema with the option schema"
         return make_config_error(f"the database has no {table} in this schema", hint)
     if state == "42501":
-        hint = "Grant that with: sealmq outbox init --app-role ROLE"
+        hint = f"Grant that with: {command} --app-role ROLE"
         return make_config_error(f"the database's role may not use the {table}", hint)
     return None

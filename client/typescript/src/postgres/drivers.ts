@@ -1,5 +1,5 @@
 // What the two calls need of pg and of Knex.
-import { SealMQError } from '../client/error.js'
+import { SealMQError, shellWord } from '../client/error.js'
 import { ignore } from '../client/wait.js'
 
 /** A `Client` or `PoolClient` of pg. */
@@ -129,15 +129,16 @@ export const explainUnfinished = (cause?: unknown): SealMQError =>
 export const stateOf = (error: unknown): unknown => (error as { code?: unknown } | undefined)?.code
 
 /** Adds a code and a hint to the errors of a statement on the outbox or the inbox, as far as it knows them. */
-export function explainError(cause: unknown, table: string): unknown {
+export function explainError(cause: unknown, table: string, schema = 'sealmq'): unknown {
+  const command = schema === 'sealmq' ? 'sealmq outbox init' : `sealmq outbox init --schema ${shellWord(schema)}`
   switch (stateOf(cause)) {
     case '42P01':
     case '3F000': {
-      const hint = 'Create it with sealmq outbox init, or name its schema with the option schema'
+      const hint = `Create it with ${command}, or name its schema with the option schema`
       return new SealMQError('config', `the database has no ${table} in this schema`, { cause, hint })
     }
     case '42501': {
-      const hint = 'Grant that with: sealmq outbox init --app-role ROLE'
+      const hint = `Grant that with: ${command} --app-role ROLE`
       return new SealMQError('config', `the database's role may not use the ${table}`, { cause, hint })
     }
   }

@@ -82,7 +82,8 @@ export async function handleOnce<T>(
     throw new SealMQError('bad_request', `the option isolation must be one of: ${ISOLATIONS.join(', ')}`)
   if (typeof message?.inboxKey !== 'string' || typeof handler !== 'function')
     throw new SealMQError('bad_request', 'handleOnce needs a pool, a message and a function')
-  const transaction = await awaitDatabase(message, prepareJob(beginTransaction(pool), message, schema, isolation))
+  const preparing = prepareJob(beginTransaction(pool), message, schema, isolation)
+  const transaction = await awaitDatabase(message, preparing, options.schema)
   if (!transaction) return
   try {
     const query = queryOf(transaction.db, schema)
@@ -120,7 +121,7 @@ async function prepareJob(
 }
 
 /** Waits for `prepareJob`, and postpones the message if the database fails or outlasts the job's time limit. */
-async function awaitDatabase(message: Message, preparing: Promise<Transaction | undefined>) {
+async function awaitDatabase(message: Message, preparing: Promise<Transaction | undefined>, schema?: string) {
   const signal = heldOf(message)?.signal
   const overdue = Promise.withResolvers<never>()
   // If the signal is aborted already, the job has used up its time, and not the database.
@@ -133,7 +134,7 @@ async function awaitDatabase(message: Message, preparing: Promise<Transaction | 
     preparing.then((late) => late?.end(), ignore)
     if (isCode(e, 'id_conflict')) message.reject?.({ final: true, cause: e }).catch(ignore)
     if (e instanceof SealMQError || e instanceof TypeError || WRONG_CALL.test(`${stateOf(e)}`))
-      throw explainError(e, 'inbox')
+      throw explainError(e, 'inbox', schema)
     message.retry?.({ delay: POSTPONE_FOR }).catch(ignore) // The first verdict counts, so the error adds no failure.
     throw explainPostponement(e)
   } finally {

@@ -69,7 +69,7 @@ export async function send(
   const headers = content.headers && JSON.stringify(content.headers)
   const values = [destination, content.body, orderKey, contentType, headers, delay, ttl, priority].map((v) => v ?? null)
   await query(MARK)
-  await query(INSERT, values).catch((e) => Promise.reject(explainInsert(e)))
+  await query(INSERT, values).catch((e) => Promise.reject(explainInsert(e, options.schema)))
 }
 
 // These checks apply the rules of the table's trigger, whose own refusal would abort the caller's transaction.
@@ -108,7 +108,7 @@ function checkStorable(what: string, text = ''): void {
 /** The errors of NOT NULL and CHECK have the row in their detail, so they must not become a cause. */
 const ROW_QUOTING_STATES: unknown[] = ['23502', '23514']
 
-function explainInsert(error: unknown): unknown {
+function explainInsert(error: unknown, schema?: string): unknown {
   if (stateOf(error) === UNDEFINED_OBJECT && String(error).includes(OUTSIDE)) {
     const hint = "Pass a client of pg after BEGIN, a transaction of Knex, or the transaction's own manager of TypeORM"
     return new SealMQError('bad_request', 'the connection is not in a transaction, so nothing was sent', { hint })
@@ -117,7 +117,7 @@ function explainInsert(error: unknown): unknown {
     return new SealMQError('bad_request', `a constraint of the outbox has refused the message (${stateOf(error)})`)
   // TypeORM adds the values of a statement to its error, and so would put the body into the application's log.
   if (error instanceof Error) Reflect.deleteProperty(error, 'parameters')
-  return explainError(error, 'outbox')
+  return explainError(error, 'outbox', schema)
 }
 
 let loading: Promise<typeof import('@opentelemetry/api')> | undefined

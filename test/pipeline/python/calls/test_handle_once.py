@@ -151,7 +151,7 @@ async def test_errors_name_their_cause(site, count_rows):
         await site.run(db, "INSERT INTO charges VALUES ('own')")
         with pytest.raises(sealmq.InvalidRequestError, match="already open"):
             await site.handle_once(message, handler, db)
-    with pytest.raises(sealmq.ConfigError, match="sealmq outbox init"):
+    with pytest.raises(sealmq.ConfigError, match="sealmq outbox init --schema other"):
         await site.handle_once(message, handler, schema="other")
     with pytest.raises(sealmq.InvalidRequestError, match="isolation must be"):
         await site.handle_once(message, handler, isolation="x; DROP")

@@ -81,7 +81,7 @@ async def test_errors_name_their_cause_and_quote_no_content(site, count_rows, ca
         ("^bad_request.*constraint", "ALTER TABLE sealmq.outbox ADD CHECK (false)", {}),
         ("^bad_request.*NUL", None, {"headers": {"note": SECRET + "\0"}}),
         ("^bad_request.*Unicode", None, {"body": SECRET + "\ud800"}),
-        ("^config.*sealmq outbox init", None, {"schema": "other"}),
+        ("^config.*sealmq outbox init --schema other", None, {"schema": "other"}),
         ("^config.*--app-role", "SET LOCAL ROLE pg_monitor", {}),
         ("read-only", "SET TRANSACTION READ ONLY", {}),
         ("json.dumps", None, {"body": {SECRET: 1}}),

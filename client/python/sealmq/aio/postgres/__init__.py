@@ -33,7 +33,7 @@ def send(db: object, destination: str, body: Body, **options: Unpack[OutboxOptio
 async def _insert_row(driver: AsyncDriver, db: object, insert: Statement) -> None:
     transaction = await driver.join_transaction(db)
     await transaction.flush_changes()
-    with _outbox.explaining_errors():
+    with _outbox.explaining_errors(insert):
         await transaction.insert_row(insert)
 
 
