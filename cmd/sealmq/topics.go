@@ -34,6 +34,7 @@ var variables = [][]string{
 	{"SEALMQ_PASSPHRASE_FILE", "the file that contains the identity's passphrase, if it has one"},
 	{"SEALMQ_INSTANCE", "what sealmq connection ls shows for this process (default: the host's name)"},
 	{"SEALMQ_DATABASE", "the address of PostgreSQL for sealmq outbox, if --database is not given"},
+	{"SEALMQ_OUTBOX_WRAPPER", "the command that the hints of sealmq outbox name; Django's sealmq_outbox sets it"},
 	{"SEALMQ_KUBECTL", "a kubectl command line; if set, nodes in Kubernetes are reached through it"},
 	{"SEALMQ_SIDECAR_TOKEN", "a sidecar's token, without --token-file; a sidecar sets it for its program"},
 	{"SEALMQ_SIDECAR_SQS_URL_TOKEN", "the same for --sqs-url-token-file, but never set for a program"},

@@ -81,6 +81,16 @@ def test_the_migration_adopts_tables_and_drops_nothing(project):
     assert "outbox init" in project.attempt(f"sealmq outbox status --database '{other_url}'").stdout
 
 
+def test_the_advice_of_the_status_works_as_printed(project):
+    project.install()
+    project.manage("migrate")
+    project.database.execute("""UPDATE sealmq.outbox_state SET history = '{"loss":{"until":"2026-01-01T00:00:00Z"}}'""")
+    advice = project.attempt("python manage.py sealmq_outbox status").stdout.split("run: ")[1].splitlines()[0]
+    assert advice == "python manage.py sealmq_outbox accept --loss"
+    project.run(advice)
+    project.manage("sealmq_outbox status")
+
+
 def test_the_relay_has_its_own_role_and_the_options_of_the_database(project, mq):
     role, password = f"relay: {project.name}", f"it's a \\ @{secrets.token_hex(8)}"
     project.database.execute(f'CREATE ROLE "{role}" LOGIN PASSWORD $${password}$$')

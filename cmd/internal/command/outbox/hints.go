@@ -3,7 +3,9 @@ package outbox
 import (
 	"context"
 	"log/slog"
+	"os"
 	"regexp"
+	"strings"
 
 	"github.com/sealmq/sealmq/internal/sys/shell"
 	"github.com/sealmq/sealmq/manage/fail"
@@ -13,6 +15,9 @@ import (
 // A hint names a command without knowing how the outbox was chosen. This file adds the flags that choose it.
 
 var advisedCommand = regexp.MustCompile(`sealmq outbox (init|relay|status|retry|drop|resend|accept)\b`)
+
+// wrapperVariable has a command that stands for "sealmq outbox", and chooses the database and the schema itself.
+const wrapperVariable = "SEALMQ_OUTBOX_WRAPPER"
 
 // completeHints makes each command in a text address this outbox. The database's address may have a password, so it
 // gets a placeholder, which at least selects no other database.
@@ -24,7 +29,14 @@ func (o *command) completeHints(text string) string {
 	if o.schema != outbox.DefaultSchema {
 		flags += " --schema " + shell.Quote(o.schema)
 	}
-	return advisedCommand.ReplaceAllStringFunc(text, func(advised string) string { return advised + flags })
+	wrapper := os.Getenv(wrapperVariable)
+	return advisedCommand.ReplaceAllStringFunc(text, func(advised string) string {
+		// A wrapper may log in as the relay's role, whereas init needs the owner of the tables.
+		if name := strings.TrimPrefix(advised, "sealmq outbox "); wrapper != "" && o.address == "" && name != "init" {
+			return wrapper + " " + name
+		}
+		return advised + flags
+	})
 }
 
 // completeError is like completeHints for an error, which may be nil.

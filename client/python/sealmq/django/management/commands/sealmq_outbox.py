@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import shlex
+import sys
 from argparse import REMAINDER, ArgumentParser
 from typing import Any
 
@@ -27,6 +29,8 @@ class Command(BaseCommand):
         chosen = read_settings()
         try:
             variables = build_variables(connections[chosen.database].settings_dict, chosen.relay_database)
+            script = sys.argv[0] if sys.argv[0].endswith("manage.py") else "manage.py"
+            variables["SEALMQ_OUTBOX_WRAPPER"] = shlex.join(["python", script, "sealmq_outbox"])
             arguments = ["outbox", options["command"], f"--schema={chosen.schema}", *options["arguments"]]
             connections.close_all()
             become_program(find_program(None), arguments, build_environment() | variables)
