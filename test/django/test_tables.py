@@ -81,7 +81,7 @@ def test_the_migration_adopts_tables_and_drops_nothing(project):
     assert "outbox init" in project.attempt(f"sealmq outbox status --database '{other_url}'").stdout
 
 
-def test_the_advice_of_the_status_works_as_printed(project):
+def test_the_advice_of_the_status_works_as_printed(project, mq):
     project.install()
     project.manage("migrate")
     project.database.execute("""UPDATE sealmq.outbox_state SET history = '{"loss":{"until":"2026-01-01T00:00:00Z"}}'""")
