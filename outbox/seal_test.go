@@ -116,6 +116,10 @@ func TestSwappedRowsDoNotOpenAndBlockNothing(t *testing.T) {
 	if status := s.status(); status.Unreadable != 1 || status.Skipped["box"].Cause == "" {
 		t.Errorf("%+v", status)
 	}
+
+	s.exec(`UPDATE {schema}.outbox SET body = 'corrected', data_key = NULL`)
+	Try(s.Retry(t.Context(), Selection{Destination: "other"}, Consent{Mailbox: true})).In(t)
+	s.awaitBacklog("other 0 waiting 1 held mailbox_replaced") // The row was bound to the other mailbox.
 }
 
 // rekeySender gives the sender another identity key, and returns a client that still has the former one.

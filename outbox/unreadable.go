@@ -64,10 +64,10 @@ func (l *lane) markUnreadable(rows []*row, cause error) error {
 	return err
 }
 
-// releaseReadableRows lets the lanes try the rows again whose missing keys this term has.
+// releaseReadableRows lets the lanes try the rows again whose missing keys this term has, or that have a new body.
 func (t *term) releaseReadableRows(tx transaction) error {
 	_, err := tx.exec(`UPDATE {schema}.outbox SET problem = NULL, problem_detail = NULL
-		WHERE problem = $1 AND problem_detail = $2 AND data_key = ANY ($3)`,
+		WHERE problem = $1 AND (problem_detail = $2 AND data_key = ANY ($3) OR data_key IS NULL)`,
 		problemUnreadable, errLacksKey.Error(), slices.Collect(maps.Keys(t.keys.byID)))
 	return err
 }
