@@ -115,8 +115,12 @@ func (c *cluster) checkRetryOrder(box, want string) {
 	c.t.Helper()
 	c.commands("--as prove send "+box+" postponed", "--as prove send "+box+" newer")
 	c.commands("--as prove nack --delay 12h "+c.lease("prove", box), "--as prove mailbox retry "+box+" --all")
-	receive := func() any { return c.command("--as prove recv --wait 30s " + box)[0].(map[string]any)["seq"] }
-	if first, second := receive().(float64), receive().(float64); (first < second) != (want == "oldest") {
+	receive := func() int {
+		seq, err := strconv.Atoi(field(c.command("--as prove recv --wait 30s " + box)[0], "seq"))
+		must(c.t, err)
+		return seq
+	}
+	if first, second := receive(), receive(); (first < second) != (want == "oldest") {
 		c.t.Errorf("%s delivers %v before %v, which is not retry-order=%s", box, first, second, want)
 	}
 }
