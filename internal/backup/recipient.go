@@ -93,18 +93,19 @@ func parseRecipients(texts []string) (roots []atrest.Root, prints []Fingerprint,
 	hybrid := 0
 	for i, text := range texts {
 		k := &Key{text: text}
-		if parsed, err := age.ParseRecipients(strings.NewReader(text)); err == nil && fmt.Sprint(parsed[0]) == text {
-			k.recipient = parsed[0]
-		}
 		if strings.HasPrefix(text, "age1pq1") {
 			hybrid++
+			k.recipient, err = age.ParseHybridRecipient(text)
+		} else {
+			//lint:ignore SA1019 Operators may have classic keys, and clusters have stored their recipients.
+			k.recipient, err = age.ParseX25519Recipient(text)
 		}
 		switch {
 		case strings.HasPrefix(text, "AGE-SECRET-KEY-"):
 			return nil, nil, fmt.Errorf("recipient %d is a private key; give the cluster only the public key", i+1)
 		case otherKind(text) != "":
 			return nil, nil, fmt.Errorf("recipient %d is %s, %s", i+1, otherKind(text), onlyNative)
-		case k.recipient == nil:
+		case err != nil:
 			return nil, nil, fmt.Errorf("recipient %d is not an age public key; such a key begins with age1", i+1)
 		case slices.Contains(prints, FingerprintOf(text)):
 			return nil, nil, fmt.Errorf("recipient %d is given twice", i+1)
