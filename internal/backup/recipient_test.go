@@ -39,7 +39,7 @@ func TestClassicKeyOpensWhatItsRecipientHasWrapped(t *testing.T) {
 	if opened := must(key.Unwrap(must(roots[0].Wrap([]byte("secret"), nil)), nil)); string(opened) != "secret" {
 		t.Errorf("it opens %q", opened)
 	}
-	if CheckRecipients([]string{key.text, "# A comment would change the fingerprint.\n" + key.text}) == nil {
+	if CheckRecipients([]string{key.text, "# A comment\n" + key.text}) == nil {
 		t.Error("a recipient can have several lines")
 	}
 }
