@@ -32,14 +32,15 @@ func TestRefusedKeysAreNamed(t *testing.T) {
 
 func TestClassicKeyOpensWhatItsRecipientHasWrapped(t *testing.T) {
 	key := must(ParseKey(classicKey))
-	roots, _, err := parseRecipients([]string{key.text, "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p"})
+	const second = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p"
+	roots, _, err := parseRecipients([]string{key.text, second})
 	if err != nil {
 		t.Fatal(err)
 	}
 	if opened := must(key.Unwrap(must(roots[0].Wrap([]byte("secret"), nil)), nil)); string(opened) != "secret" {
 		t.Errorf("it opens %q", opened)
 	}
-	if CheckRecipients([]string{key.text, "# A comment\n" + key.text}) == nil {
+	if CheckRecipients([]string{second, "# A comment\n" + key.text}) == nil {
 		t.Error("a recipient can have several lines")
 	}
 }
