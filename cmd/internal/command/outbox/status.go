@@ -127,7 +127,7 @@ func listFindings(s *outbox.Status, maxAge time.Duration) []clidoc.OutboxFinding
 			"After --keep, they are lost.\n%s", s.Unreadable, noKeyHint)
 	}
 	if s.Held > 0 {
-		add("held", "Rows are held, and with them the later rows of their keys. To delete them for good, see: "+
+		add("held", "Some rows are held, and block the later rows of their ordering keys. To delete them, see: "+
 			"sealmq outbox drop --help\nWhen the cause is cured, and unless the mailbox was erased, run:%s",
 			listRetries(s, "", func(p outbox.Problem) bool { return p.Held }))
 	}
