@@ -1,14 +1,12 @@
-"""The message of a task, and the search for the task that it names."""
+"""The message of a task."""
 
 from __future__ import annotations
 
-import importlib
 import json
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Any
 
-from django.apps import apps
 from django.tasks import Task, TaskResult
 
 from .._errors import NeverAgain
@@ -88,16 +86,3 @@ def choose_priority(task: Task) -> Priority | None:
     if task.priority > 0:
         return "high"
     return "low" if task.priority < 0 else None
-
-
-def find_task(path: str) -> Task:
-    """Return the task of a function's dotted path. It imports only a module of an installed application."""
-    module = path.rpartition(".")[0]
-    is_plain = all(part.isidentifier() and part != "__main__" for part in path.split("."))
-    if not is_plain or apps.get_containing_app_config(module) is None:
-        raise LookupError(f"the task {path!r} is not in an installed application")
-    for value in list(vars(importlib.import_module(module)).values()):
-        # isinstance would evaluate a lazy object.
-        if issubclass(type(value), Task) and value.module_path == path:
-            return value
-    raise LookupError(f"the task {path!r} is not at the top level of its module")

@@ -22,7 +22,8 @@ from ..postgres._inbox import postpone_message, refuse_unrun_work
 from ..postgres._statements import find_state
 from . import _inbox
 from ._settings import Queues, read_settings
-from ._task_message import decode_call, find_task
+from ._task_lookup import find_task
+from ._task_message import decode_call
 from ._transactions import refusing_open_transactions
 from .tasks import Backend
 

@@ -20,7 +20,8 @@ from django.utils import timezone
 from .._errors import InvalidRequestError
 from ..postgres._outbox import OutboxOptions, prepare_insert, run_insert
 from ._settings import Queues, read_queues, read_settings
-from ._task_message import MAX_DEPTH, choose_priority, encode_call, find_task
+from ._task_lookup import find_task
+from ._task_message import MAX_DEPTH, choose_priority, encode_call
 
 __all__ = ["Backend", "once"]
 
