@@ -1,0 +1,39 @@
+"""The socket below a connection of psycopg 3 or psycopg2."""
+
+from __future__ import annotations
+
+import os
+import select
+import socket
+from contextlib import suppress
+from typing import Any
+
+from .._forks import keep_from_forks
+
+
+class Socket:
+    """For as long as this object lives, forks drop the socket. So they neither use it nor keep it open."""
+
+    def __init__(self, connection: Any) -> None:
+        self._connection = connection
+        keep_from_forks(self)
+
+    def fileno(self) -> int:
+        """Return -1 if the connection is closed."""
+        try:
+            return int(self._connection.fileno())
+        except self._connection.Error:
+            return -1
+
+    def is_quiet(self) -> bool:
+        """Report whether it is open and has nothing to read. A server says why it ends an idle connection."""
+        if (number := self.fileno()) < 0:
+            return False
+        poller = select.poll()
+        poller.register(number, select.POLLIN)
+        return not poller.poll(0)
+
+    def shut_down(self) -> None:
+        """End the connection for both sides, even while another thread waits for it."""
+        with suppress(OSError), socket.socket(fileno=os.dup(self.fileno())) as duplicate:
+            duplicate.shutdown(socket.SHUT_RDWR)
