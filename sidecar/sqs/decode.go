@@ -37,17 +37,12 @@ func decode(body []byte, in any) error {
 	}
 	// The errors of encoding/json quote parts of the input, so they are not passed on.
 	if e, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
-		return wrongType(parameterPath(e.Field))
+		return wrongType(e.Field)
 	}
 	if name, ok := unknownField(err); ok {
 		return errSerialization.errorf("this action has no parameter %s", shown(name))
 	}
 	return errSerialization.errorf("the request body is not one valid JSON object, or a binary value is not base64")
-}
-
-// parameterPath removes the names of embedded structs from the path of a field.
-func parameterPath(field string) string {
-	return strings.NewReplacer("sendFields.", "", "visibilityFields.", "", "batchEntry.", "").Replace(field)
 }
 
 // unknownField extracts the name from the error for an unknown member, which has no type of its own.

@@ -233,7 +233,7 @@ func (w queueWorld) testBadParameters(t *testing.T) {
 	}{
 		{"SendMessage", `"DelaySeconds"`, obj{"DelaySeconds": "1"}},
 		{"ChangeMessageVisibility", `"ReceiptHandle"`, obj{"ReceiptHandle": 1}},
-		{"DeleteMessageBatch", `"Entries.Id"`, obj{"Entries": []obj{{"Id": 1}}}},
+		{"DeleteMessageBatch", `"Entries.1.Id"`, obj{"Entries": []obj{{"Id": "a"}, {"Id": 1}}}},
 	} {
 		if text := w.shop.fails("SerializationException", c.action, c.in); !strings.Contains(text, c.want) {
 			t.Errorf("%s: the error does not name %s: %s", c.action, c.want, text)
