@@ -35,8 +35,10 @@ type conn struct {
 	tls        *tls.Conn
 	out        *outbox
 	deliveries deliveryQueue
-	delivering sync.Mutex // lets one wildcard subscription at a time read bodies
-	cancel     func()     // cancels the caller's context
+	// delivering lets one wildcard subscription at a time read bodies. Its holder can wait for a peer, and simulated
+	// time stands still while a goroutine waits for a mutex, so this is a channel.
+	delivering chan struct{}
+	cancel     func() // cancels the caller's context
 	cutting    sync.Once
 
 	inFlight atomic.Int32  // requests whose reply is not in the outbox yet
@@ -73,7 +75,7 @@ func newConn(s *Server, raw net.Conn, config *tls.Config) *conn {
 			auditSlots:    make(chan struct{}, maxAuditWritesPerConn), jobs: jobs{one: make(chan struct{}, 1)},
 			browseSlot: make(chan struct{}, 1),
 		},
-		tls: tls.Server(&socket{Conn: raw}, config), out: out, cancel: cancel,
+		tls: tls.Server(&socket{Conn: raw}, config), out: out, cancel: cancel, delivering: make(chan struct{}, 1),
 		open: map[uint32]int{}, receivers: map[uint32]*receiver{}, subscriptionCounts: map[[2][16]byte]int{},
 	}
 }

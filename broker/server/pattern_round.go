@@ -280,8 +280,8 @@ func (r *patternRound) prefetchFrame() {
 // message of any size, so the credit may not be enough for all of them.
 func (r *patternRound) deliver(probe uint32) error {
 	p := r.receiver
-	p.conn.delivering.Lock()
-	defer p.conn.delivering.Unlock()
+	p.conn.delivering <- struct{}{}
+	defer func() { <-p.conn.delivering }()
 	if p.conn.out.awaitRoom() != nil {
 		return errConnClosing
 	}
