@@ -47,7 +47,10 @@ type Config struct {
 	RequireAll bool
 	// FormerCredentials are the paths of credentials files whose keys may open kept rows.
 	FormerCredentials []string
-	Log               *slog.Logger
+	// IsEmbedded marks a relay that another program runs unasked. It obeys the stored settings of a separate relay,
+	// which takes the lease from it.
+	IsEmbedded bool
+	Log        *slog.Logger
 }
 
 // Relay sends the rows of an outbox. Of all relays of one outbox, only the holder of the lease does.
@@ -176,12 +179,16 @@ func (r *Relay) beginTerm(ctx context.Context) (*term, error) {
 			return err
 		}
 		// A lease that is longer than any can be was taken while the database's clock was wrong.
-		s, err := tx.readState(`WHERE holder IS NULL OR holder = $1
+		s, err := tx.readState(`WHERE holder IS NULL OR holder = $1 OR NOT $3 AND history @> '{"embedded": true}'
 			OR lease_until NOT BETWEEN clock_timestamp() AND clock_timestamp() + $2 FOR UPDATE`,
-			r.id, 2*MaxLease)
+			r.id, 2*MaxLease, r.IsEmbedded)
 		isStandby := errors.Is(err, pgx.ErrNoRows)
 		if err != nil && !isStandby {
 			return err
+		}
+		// A relay with the wrong credentials must not disturb an embedded one that works.
+		if s.isLeased && s.history.IsEmbedded && !r.IsEmbedded && !s.history.Target.leadsTo(target) {
+			isStandby = true
 		}
 		if err := r.checkCredentials(tx); err != nil {
 			return err
@@ -198,12 +205,13 @@ func (r *Relay) beginTerm(ctx context.Context) (*term, error) {
 			_, err = tx.exec(`UPDATE {schema}.outbox_state SET history = $1`, after)
 			return err
 		}
+		t.Config = after.settleConfig(r.Config, before.Target)
 		if t.keys, err = r.loadKeys(tx); err != nil {
 			return err
 		}
 		return tx.queryRow(`UPDATE {schema}.outbox_state
 			SET term = gen_random_uuid(), holder = $1, lease_until = clock_timestamp() + $2, history = $3
-			RETURNING term, lease_until, pg_postmaster_start_time()`, r.id, r.Lease, after).
+			RETURNING term, lease_until, pg_postmaster_start_time()`, r.id, t.Lease, after).
 			Scan(&t.id, &t.leaseUntil, &t.serverStart)
 	})
 	switch {
@@ -216,6 +224,9 @@ func (r *Relay) beginTerm(ctx context.Context) (*term, error) {
 		return nil, errOtherTarget
 	case !after.Repair.At.Equal(before.Repair.At):
 		r.reportRepair(after)
+	}
+	for _, hazard := range after.listFlagHazards() {
+		r.Log.Warn("sent rows are kept for ever", "code", hazard.Code, "hint", hazard.Text)
 	}
 	t.repairedAt, t.areKeptRowsSealed = after.Repair.At, after.AreKeptRowsSealed
 	return t, nil

@@ -30,6 +30,9 @@ type history struct {
 
 	AreKeptRowsSealed bool `json:"sealed,omitzero"` // see sealOldRows
 
+	Flags      *flags `json:"flags,omitempty"`
+	IsEmbedded bool   `json:"embedded,omitzero"` // of the relay that has the lease, or had it last
+
 	ScrubbedUntil time.Time          `json:"scrubbed_until,omitzero"` // see scrubKeptRows
 	Troubles      map[string]trouble `json:"troubles,omitempty"`      // by the part of the relay
 	Skipped       map[string]Skip    `json:"skipped,omitempty"`       // by the mailbox

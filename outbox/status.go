@@ -99,6 +99,7 @@ func (d *Database) ReadStatus(ctx context.Context) (s Status, err error) {
 			return err
 		}
 		s.Hazards = appendRestrictions(s.Hazards, from.history.RowSecurity, restrictions)
+		s.Hazards = append(s.Hazards, from.history.listFlagHazards()...)
 		if s.Offered != (Target{}) {
 			if s.Twice, err = tx.countTwice(&from.history, time.Time{}); err != nil {
 				return err

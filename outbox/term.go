@@ -27,6 +27,7 @@ const retriesPerSecond = 100
 // run of the database server.
 type term struct {
 	*Relay
+	Config      // It hides that of the relay; see settleConfig.
 	id          [16]byte
 	incarnation uint64
 	serverStart time.Time

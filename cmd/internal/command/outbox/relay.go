@@ -2,6 +2,7 @@ package outbox
 
 import (
 	"context"
+	"io"
 	"log/slog"
 	"net/http"
 	"time"
@@ -52,6 +53,11 @@ func (o *command) newRelay() *cobra.Command {
 		"also open the kept rows of the credentials in this `FILE` (repeatable)")
 	flags.StringVar(&probeAddress, "probe-listen", "",
 		"serve /livez, /readyz and /metrics on this `ADDRESS` without TLS")
+	flags.BoolVar(&config.IsEmbedded, "embedded", false,
+		"obey the stored flags of a separate relay, yield the lease to it, and stop when standard input closes")
+	for _, stored := range []string{"keep", "lease", "poll", "owner", "require-all"} {
+		c.MarkFlagsMutuallyExclusive("embedded", stored)
+	}
 	return c
 }
 
@@ -75,6 +81,15 @@ func checkConfig(config outbox.Config) error {
 func (o *command) runRelay(ctx context.Context, db *outbox.Database, config outbox.Config, probeAddress string) error {
 	if err := checkConfig(config); err != nil {
 		return err
+	}
+	if config.IsEmbedded {
+		var stop context.CancelFunc
+		ctx, stop = context.WithCancel(ctx)
+		defer stop()
+		go func() {
+			io.Copy(io.Discard, o.Stdin)
+			stop()
+		}()
 	}
 	config.Log = slog.New(hintHandler{cli.NewLogger(o.Out.Stderr, "auto", o.LogLevel()).Handler(), o.completeHints})
 	c, err := o.connectLazily(ctx, config.Log)
