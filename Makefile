@@ -250,16 +250,16 @@ django-tools:
 	@$(call pip,$(DJANGO_ENV),test/django/requirements.txt)
 	@$(call conda,$(REDIS_ENV),test/django/packages.txt)
 
-test-django: build django-tools ## the Django application and its page; needs PostgreSQL, memcached, Python and micromamba; RUN= for some tests
+test-django: build django-tools ## the Django application and its page; needs PostgreSQL, PgBouncer, memcached, Python and micromamba; RUN= for some tests
 	$(call venv,$(DJANGO_ENV),$(CURDIR)/bin/django-venv)
 	PATH="$$PATH:$(DJANGO_ENV)/bin:$(REDIS_ENV)/bin" $(TEST) -count=1 -v ./test/django -python '$(CURDIR)/bin/django-venv/bin/python' -select '$(RUN)'
 
 # With asgiref 3.11.1, the copies of a context share a cache client.
-test-django-versions: build django-tools ## the same with Django 5.2 and psycopg2, and with the newest Django and asgiref; also needs PyPI
+test-django-versions: build django-tools ## the same with Django 5.2 and psycopg2, and with the newest Django, asgiref, Wagtail and a scheduler; also needs PyPI
 	$(call venv,$(DJANGO_ENV),$(CURDIR)/bin/django-oldest)
 	$(call venv,$(DJANGO_ENV),$(CURDIR)/bin/django-newest)
 	bin/django-oldest/bin/python -m pip install --quiet 'django==5.2.*' asgiref==3.11.1 psycopg2-binary
-	bin/django-newest/bin/python -m pip install --quiet --upgrade django asgiref
+	bin/django-newest/bin/python -m pip install --quiet --upgrade django asgiref -r test/django/libraries.txt
 	PATH="$$PATH:$(DJANGO_ENV)/bin:$(REDIS_ENV)/bin" $(TEST) -count=1 -v ./test/django -select '$(RUN)' \
 	  -python '$(CURDIR)/bin/django-oldest/bin/python,$(CURDIR)/bin/django-newest/bin/python'
 

@@ -24,6 +24,7 @@ func TestDjango(t *testing.T) {
 		testkit.CannotRun(t, "this test needs the Python that make test-django installs")
 	}
 	server := pgtest.Start(t)
+	pooler := server.StartPooler(t, server.CreateDatabase(t))
 	files, _ := filepath.Glob("test_*.py")
 	for python := range strings.SplitSeq(*pythonFlag, ",") {
 		for _, file := range files {
@@ -32,7 +33,7 @@ func TestDjango(t *testing.T) {
 				pytest := exec.CommandContext(t.Context(), python, "-m", "pytest", "-k", *selectFlag,
 					"--basetemp", t.TempDir(), file)
 				pytest.Env = append(os.Environ(), "POSTGRES_URL="+server.CreateDatabase(t),
-					"SERVER_LOG="+server.LogFile())
+					"POOLER_URL="+pooler, "SERVER_LOG="+server.LogFile())
 				output, _ := pytest.CombinedOutput()
 				t.Logf("%s", output)
 				const noneSelected = 5

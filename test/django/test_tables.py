@@ -14,13 +14,13 @@ from conftest import HAS_TASKS, SERVER, TASKS
 
 # Each of these must fail the check, which has no credentials and no database.
 MISTAKES = {
-    "DATABASES['default']['ENGINE'] = 'django.db.backends.sqlite3'": "needs PostgreSQL",
     "SEALMQ = {'DATABASE': 'other'}": "DATABASES does not have",
     "SEALMQ = {'SCHEME': 'shop'}": "unknown key 'SCHEME'",
     "SEALMQ = {'HANDLERS': {'shop.orders': 'shop.absent'}}": "cannot be imported",
 }
 if HAS_TASKS:
     MISTAKES |= {
+        "DATABASES['default']['ENGINE'] = 'django.db.backends.sqlite3'": "needs PostgreSQL",
         "del TASKS['default']['OPTIONS']": "needs PREFIX",
         "TASKS['default']['QUEUES'] = ['default', 'Mails']": "the queue 'Mails'",
         "TASKS['second'] = TASKS['default']": "more than one",

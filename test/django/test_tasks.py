@@ -41,13 +41,13 @@ def encode_call(task, *args, **changes):
 
 
 def test_enqueue_follows_its_transaction_and_refuses_what_cannot_run(project):
-    project.add("outside.py", "from django.tasks import task\n@task\ndef stray(): pass")
+    project.add("outside.py", "task = __import__('django.tasks').tasks.task\n@task\ndef stray(): pass")
     project.execute(f"""{IMPORTS}
 import outside
 with pytest.raises(ZeroDivisionError), transaction.atomic():
     note.enqueue("undone")
     1 / 0
-with pytest.raises(InvalidTask, match="not in an installed application"):
+with pytest.raises(InvalidTask, match="Move it to an application"):
     outside.stray.enqueue()
 with pytest.raises(InvalidTask, match="three quarters"):
     note.using(run_after=timezone.now() + timedelta(days=10, hours=13)).enqueue("late")
@@ -176,7 +176,7 @@ def test_tasks_wait_for_their_inbox_without_failing(project, mq):
     mq.send_batch(BOX, [encode_call(f"shop.tasks.{name}", "secret") for name in ("note", "beget_once")])
     with psycopg.connect(SERVER.geturl(), autocommit=True) as server:
         server.execute(f"ALTER DATABASE {project.name} ALLOW_CONNECTIONS false")
-        project.start_worker()
+        project.start_worker("--no-relay")
         postpone_tasks("not currently accepting connections")
         project.database.execute("ALTER TABLE sealmq.inbox RENAME TO absent")
         server.execute(f"ALTER DATABASE {project.name} ALLOW_CONNECTIONS true")

@@ -18,8 +18,10 @@ from dataclasses import dataclass
 from ._errors import make_config_error
 
 _MARK = "SEALMQ_OWNING_WORKER"
-_SPARED = re.compile(r" sidecar .*--private /| from multiprocessing\.resource_tracker import ")
-"""Sidecars and the tracker of multiprocessing run no jobs. They clean up after this process, and then exit."""
+_SPARED = re.compile(
+    r" sidecar .*--private /| outbox relay --embedded | from multiprocessing\.resource_tracker import "
+)
+"""Sidecars, relays and the tracker of multiprocessing run no jobs. They clean up after this process, and exit."""
 _MAX_SEARCHES = 20
 _KEEP_GIL_SECONDS = 1.0
 

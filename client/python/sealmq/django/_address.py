@@ -2,10 +2,19 @@
 
 from __future__ import annotations
 
+import shlex
+import sys
 from collections.abc import Mapping
 from typing import Any
 
 from django.core.exceptions import ImproperlyConfigured
+from django.db import connections
+
+from ._program import build_environment
+from ._settings import read_settings
+
+_APPLICATION_NAME = "sealmq outbox"
+"""A relay ends the abandoned sessions that have its role and its name, so it must not get the application's name."""
 
 _KEY_BY_SETTING = {"HOST": "host", "PORT": "port", "NAME": "dbname", "USER": "user", "PASSWORD": "password"}
 _VARIABLE_BY_KEY = {"user": "PGUSER", "dbname": "PGDATABASE"}
@@ -23,16 +32,32 @@ _IRRELEVANT = {
 """These tune Django's own connections. The relay sets its own timeouts, and any other option may be a protection."""
 
 
-def build_variables(database: Mapping[str, Any], changes: Mapping[str, Any]) -> dict[str, str]:
+def build_relay_environment(max_connections: int | None = None) -> dict[str, str]:
+    """Return the variables with which `sealmq outbox` uses the project's database and credentials."""
+    chosen = read_settings()
+    db = connections[chosen.database]
+    if db.vendor != "postgresql":
+        raise ImproperlyConfigured(f"the outbox needs PostgreSQL, and the database {db.alias!r} is {db.display_name}")
+    variables = _build_variables(db.settings_dict, chosen.relay_database, max_connections)
+    script = sys.argv[0] if sys.argv[0].endswith("manage.py") else "manage.py"
+    variables["SEALMQ_OUTBOX_WRAPPER"] = shlex.join(["python", script, "sealmq_outbox"])
+    return build_environment() | variables
+
+
+def _build_variables(
+    database: Mapping[str, Any], changes: Mapping[str, Any], max_connections: int | None
+) -> dict[str, str]:
     """Return the variables for a database with the changes of RELAY_DATABASE. Its OPTIONS are merged."""
     if unknown := sorted(changes.keys() - {*_KEY_BY_SETTING, "OPTIONS"}):
         raise ImproperlyConfigured(f"SEALMQ['RELAY_DATABASE'] has the unknown key {unknown[0]!r}")
-    keys = _collect_keys(database)
+    keys = _collect_keys(database) | {"application_name": _APPLICATION_NAME}
     if changes.get("USER"):  # These belong to the application's role.
         for name in ("password", "assume_role"):
             keys.pop(name, None)
     keys |= _collect_keys(changes)
     keys = {name: value for name, value in keys.items() if value not in (None, "") and name not in _IRRELEVANT}
+    if max_connections:
+        keys["pool_max_conns"] = 1 if str(keys.get("pool_max_conns")) == "1" else max_connections
     if keys.get("gssencmode") in ("disable", "prefer"):
         del keys["gssencmode"]
     if role := keys.pop("assume_role", None):

@@ -33,6 +33,8 @@ def check_settings(**_: Any) -> list[Any]:
 def _check_database(chosen: Settings) -> None:
     connection = connections[chosen.database]
     if connection.vendor != "postgresql":
+        if not list_backends():  # A project's tests may run on SQLite, with one of Django's own backends.
+            return
         raise ImproperlyConfigured(
             f"SealMQ needs PostgreSQL, and the database {chosen.database!r} has the engine "
             f"{connection.settings_dict['ENGINE']}. SEALMQ['DATABASE'] can name another"

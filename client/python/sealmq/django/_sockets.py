@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import select
 import socket
+import weakref
 from contextlib import suppress
 from typing import Any
 
@@ -15,14 +16,16 @@ class Socket:
     """For as long as this object lives, forks drop the socket. So they neither use it nor keep it open."""
 
     def __init__(self, connection: Any) -> None:
-        self._connection = connection
+        self._find_connection = weakref.ref(connection)
         keep_from_forks(self)
 
     def fileno(self) -> int:
         """Return -1 if the connection is closed."""
+        if (connection := self._find_connection()) is None:
+            return -1
         try:
-            return int(self._connection.fileno())
-        except self._connection.Error:
+            return int(connection.fileno())
+        except connection.Error:
             return -1
 
     def is_quiet(self) -> bool:

@@ -11,16 +11,14 @@ from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass
 from datetime import timedelta
 
-from django.db import close_old_connections, reset_queries
-
 from .._client import Client
 from .._errors import NotFoundError, PermissionDeniedError, SealMQError
 from .._message import Message
 from .._scopes import Hook
 from ._checks import import_function
+from ._job_connections import JobConnections
 from ._program import build_environment, read_output
 from ._settings import list_backends, read_queues, read_settings
-from ._transactions import refusing_open_transactions
 
 _log = logging.getLogger("sealmq")
 
@@ -83,18 +81,8 @@ def _try_mailbox(mq: Client, source: Source) -> None:
 
 
 @contextmanager
-def surround_job(message: Message) -> Iterator[None]:
-    """Do for a job what Django does for a request, inside the project's own hook."""
+def surround_job(databases: JobConnections, message: Message) -> Iterator[None]:
+    """Give a job its connections, inside the project's own hook."""
     around = read_settings().around
-    with Hook(import_function("AROUND", around)(message)) if around else nullcontext():
-        _refresh_connections()
-        try:
-            with refusing_open_transactions():
-                yield
-        finally:
-            _refresh_connections()
-
-
-def _refresh_connections() -> None:
-    reset_queries()
-    close_old_connections()
+    with Hook(import_function("AROUND", around)(message)) if around else nullcontext(), databases.surround_job():
+        yield

@@ -19,8 +19,9 @@ from django.utils import timezone
 
 from .._errors import InvalidRequestError
 from ..postgres._outbox import OutboxOptions, prepare_insert, run_insert
+from ._databases import refuse_other_transaction
 from ._settings import Queues, read_queues, read_settings
-from ._task_lookup import find_task
+from ._task_lookup import check_path
 from ._task_message import MAX_DEPTH, choose_priority, encode_call
 
 __all__ = ["Backend", "once"]
@@ -51,9 +52,10 @@ class Backend(BaseTaskBackend):
         """Add a task to the outbox, in the current transaction. Outside one, it commits at once."""
         self.validate_task(task)
         try:
-            find_task(task.module_path)
+            check_path(task.module_path)
         except LookupError as error:
             raise InvalidTask(f"No worker would run it, because {error}.") from None
+        refuse_other_transaction()
         chosen, queues = read_settings(), read_queues(self.alias)
         delay = _find_delay(task, queues)
         with _refusing_arguments():

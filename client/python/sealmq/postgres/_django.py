@@ -10,6 +10,7 @@ from typing import Any
 from django.db import transaction
 
 from .._errors import make_config_error
+from ..django._databases import confining_writes
 from ..django._settings import read_settings
 from ._drivers import make_open_error, make_outside_error, make_type_error
 from ._statements import DEFAULT_SCHEMA, Statement, quote_schema
@@ -67,7 +68,7 @@ def join_transaction(db: Any) -> Transaction:
 def begin_transaction(db: Any) -> Iterator[Transaction]:
     if _is_open(db):
         raise make_open_error()
-    with transaction.atomic(db.alias):
+    with transaction.atomic(db.alias), confining_writes(db):
         yield Transaction(db)
 
 

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
-import sys
 from argparse import REMAINDER, ArgumentParser
 from typing import Any
 
@@ -13,8 +11,7 @@ from django.db import connections
 
 from sealmq._errors import SealMQError
 from sealmq._program import become_program, find_program
-from sealmq.django._address import build_variables
-from sealmq.django._program import build_environment
+from sealmq.django._address import build_relay_environment
 from sealmq.django._settings import read_settings
 
 
@@ -28,11 +25,8 @@ class Command(BaseCommand):
     def handle(self, *args: Any, **options: Any) -> None:
         chosen = read_settings()
         try:
-            variables = build_variables(connections[chosen.database].settings_dict, chosen.relay_database)
-            script = sys.argv[0] if sys.argv[0].endswith("manage.py") else "manage.py"
-            variables["SEALMQ_OUTBOX_WRAPPER"] = shlex.join(["python", script, "sealmq_outbox"])
             arguments = ["outbox", options["command"], f"--schema={chosen.schema}", *options["arguments"]]
             connections.close_all()
-            become_program(find_program(None), arguments, build_environment() | variables)
+            become_program(find_program(None), arguments, build_relay_environment())
         except (ImproperlyConfigured, SealMQError) as error:
             raise CommandError(error) from error

@@ -4,13 +4,18 @@ from __future__ import annotations
 
 import logging
 from argparse import ArgumentParser
+from contextlib import ExitStack, nullcontext
+from functools import partial
+from threading import Event
 from typing import Any
 
 from django.conf import settings
 from django.core.management.base import BaseCommand, CommandError
-from django.db import connections
 
 import sealmq
+from sealmq.django._job_connections import JobConnections
+from sealmq.django._relay import running_relay
+from sealmq.django._reloader import reloading_on_change
 from sealmq.django._settings import read_settings
 from sealmq.django._worker import list_sources, prepare_mailbox, surround_job
 
@@ -23,35 +28,42 @@ class Command(BaseCommand):
         parser.add_argument("--concurrency", type=int, default=4, help="jobs at a time for each queue (default 4)")
         parser.add_argument("--time-limit", type=float, default=600, help="seconds for a job, or 0 (default 600)")
         parser.add_argument("--grace", type=float, default=20, help="seconds for jobs after a stop (default 20)")
+        parser.add_argument("--no-relay", action="store_true", help="leave the outbox to a separate relay")
+        parser.add_argument("--reload", action="store_true", help="start again when code changes, for development")
 
     def handle(self, *args: Any, **options: Any) -> None:
         log = logging.getLogger("sealmq")
         if settings.DEBUG and not log.hasHandlers():  # Otherwise the log leaves out the texts of exceptions.
             log.addHandler(logging.StreamHandler())
         try:
-            self._run_worker(options)
+            with reloading_on_change() if options["reload"] else nullcontext() as stop:
+                self._run_worker(options, stop)
         except sealmq.SealMQError as error:
             raise CommandError(error) from error
         except KeyboardInterrupt:
             pass
 
-    def _run_worker(self, options: dict[str, Any]) -> None:
+    def _run_worker(self, options: dict[str, Any], stop: Event | None) -> None:
         chosen, sources, names = read_settings(), list_sources(), set(options["names"])
         if unknown := sorted(names - {name for source in sources for name in (source.queue, source.mailbox)}):
             raise CommandError(f"the settings have no queue and no handler for {unknown[0]!r}")
         if not sources:
             raise CommandError("there is nothing to do: name the backend in TASKS, or add SEALMQ['HANDLERS']")
         sources = [source for source in sources if not names or names & {source.queue, source.mailbox}]
-        connections.close_all()  # The jobs have their own.
-        with sealmq.connect(chosen.credentials, tracing=chosen.tracing) as mq:
+        databases = JobConnections(options["concurrency"] * len(sources), options["time_limit"])
+        with sealmq.connect(chosen.credentials, tracing=chosen.tracing) as mq, ExitStack() as helpers:
             for source in sources:
                 prepare_mailbox(mq, source)
+            helpers.enter_context(databases.serving())
+            if not options["no_relay"]:
+                helpers.enter_context(running_relay())
             self.stdout.write(f"working on {', '.join(source.mailbox for source in sources)}")
             self.stdout.flush()
             mq.work_all(
                 {source.mailbox: source.handler for source in sources},
                 own_process=True,
-                around=surround_job,
+                stop=stop,
+                around=partial(surround_job, databases),
                 concurrency=options["concurrency"],
                 time_limit=options["time_limit"],
                 grace=options["grace"],
