@@ -91,3 +91,20 @@ func TestEmbeddedRelayShortensNoRetentionThatIsNotStored(t *testing.T) {
 		t.Error("the warning stays")
 	}
 }
+
+func TestRelayOfAnotherServiceDoesNotDisturbAnEmbeddedOne(t *testing.T) {
+	s := newSite(t, "box")
+	embedded := s.startRelayWith(func(r *Relay) { r.IsEmbedded, r.Lease = true, time.Hour })
+	s.awaitHolder(embedded)
+	stranger := startRelay(t, s.Database, s.Owner, slog.New(slog.NewTextHandler(t.Output(), nil)))
+	if !harness.Poll(func() bool {
+		trouble := stranger.trouble.Load()
+		return trouble != nil && *trouble != "starting"
+	}) {
+		t.Fatal("the stranger has no trouble")
+	}
+	s.awaitHolder(embedded)
+	if offered := s.status().Offered; offered != (Target{}) {
+		t.Errorf("the status offers %+v", offered)
+	}
+}

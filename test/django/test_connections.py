@@ -128,7 +128,7 @@ def test_a_job_finds_nothing_that_an_earlier_one_has_left(jobs):
 def test_a_session_is_reused_until_it_is_idle_or_dead(jobs):
     jobs.start(flags="--concurrency 1")
     # A slow machine can leave a session idle between any two jobs.
-    eventually(lambda: len(set(jobs.run(PID, *(f"{change}\n{PID}" for change in [*RESET, DRIVER][:-1])))) == 1)
+    eventually(lambda: len(set(jobs.run(PID, *(f"{change}\n{PID}" for change in RESET)))) == 1)
     pid = jobs.run(PID)[0]
     jobs.project.database.execute(f"SELECT pg_terminate_backend({pid}, {PATIENCE * 1000:.0f})")
     assert jobs.run("answer = ask('SELECT 1')") == [1]
@@ -187,13 +187,13 @@ SLOW_INSERT = "ask(\"INSERT INTO shop_note (text) SELECT 'late' FROM pg_sleep(60
 @pytest.mark.parametrize("has_pooler", [False, True])
 def test_no_statement_outlives_the_time_limit(jobs, has_pooler):
     jobs.start(route_through_pooler() if has_pooler else "", "--time-limit 2 --grace 600")
-    retry = "connection.close(); write_note('later')"
     # The process outlives the limit by at least a second, in which these jobs could commit.
-    answers = jobs.run(
-        f"try: {SLOW_INSERT}\nexcept Exception as error: kept.append(type(error).__name__)\n{retry}",
-        "with transaction.atomic():\n write_note('open')\n while not kept: time.sleep(0.01)\n time.sleep(0.3)",
-    )
-    assert all(answer.startswith("OperationalError") for answer in answers)
+    sources = [
+        f"try: {SLOW_INSERT}\nexcept Exception: connection.close(); write_note('retried')",
+        "with transaction.atomic(): write_note('open'); time.sleep(2)",
+        "if not os.fork(): time.sleep(2); write_note('forked')\ntime.sleep(600)",
+    ]
+    jobs.mq.send_batch(BOX, sources)
     assert jobs.worker.wait(PATIENCE) == 1
     eventually(lambda: jobs.count_sessions("state <> 'idle'") == 0)
     assert jobs.project.list_notes() == []

@@ -120,6 +120,7 @@ class JobConnections:
                     del handler[alias]
         for chosen in connections.settings.values():  # The threads of a pool are gone.
             chosen["OPTIONS"] = {name: value for name, value in chosen["OPTIONS"].items() if name != "pool"}
+        self._limits.guard_databases(list_connections())
         confine_fork()
 
 

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import math
 import threading
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from typing import Any, NoReturn
+from functools import partial
+from typing import Any
 
 from django.db import OperationalError
 
@@ -37,23 +39,38 @@ class TimeLimits:
     """The process outlives a job's limit by the grace period of the other jobs, in which the job could still commit."""
 
     def __init__(self, seconds: float) -> None:
-        self._seconds = seconds
+        self._seconds = seconds or math.inf
         self._lock = threading.Lock()
-        self.has_cut_off = False
         self._jobs: dict[int, tuple[float, Sequence[Any]]] = {}
+        self._deadline_by_thread: dict[int, float] = {}
+        self.has_cut_off = False
 
     @contextmanager
     def watching(self, databases: Sequence[Any]) -> Iterator[None]:
         """Surround a job that has these DatabaseWrappers."""
-        thread = threading.get_ident()
-        if self._seconds:
-            with self._lock:
-                self._jobs[thread] = (time.monotonic() + self._seconds, databases)
+        thread, deadline = threading.get_ident(), time.monotonic() + self._seconds
+        self.guard_databases(databases)
+        self._deadline_by_thread[thread] = deadline
+        with self._lock:
+            self._jobs[thread] = (deadline, databases)
         try:
             yield
         finally:
+            del self._deadline_by_thread[thread]
             with self._lock:
                 self._jobs.pop(thread, None)
+
+    def guard_databases(self, databases: Sequence[Any]) -> None:
+        """Let no statement and no commit of theirs begin after the limit of this thread's job, also in its fork."""
+        for db in databases:
+            if "_commit" not in vars(db):
+                db.execute_wrappers.insert(0, self._call_in_time)
+                db._commit = partial(self._call_in_time, db._commit)
+
+    def _call_in_time(self, function: Callable[..., object], *arguments: object) -> object:
+        if time.monotonic() >= self._deadline_by_thread.get(threading.get_ident(), math.inf):
+            raise OperationalError("the job has exceeded its time limit")
+        return function(*arguments)
 
     def cut_off_overdue_jobs(self) -> None:
         now = time.monotonic()
@@ -61,17 +78,12 @@ class TimeLimits:
             for thread in [thread for thread, (deadline, _) in self._jobs.items() if deadline <= now]:
                 self.has_cut_off = True
                 for db in self._jobs.pop(thread)[1]:
-                    db.execute_wrappers.insert(0, _refuse_statement)
                     if db.vendor == "postgresql" and (connection := db.connection) is not None:
                         threading.Thread(target=_cut_off, args=(connection,), name="sealmq-cancel", daemon=True).start()
 
 
-def _refuse_statement(*_: object) -> NoReturn:
-    raise OperationalError("the job has exceeded its time limit")
-
-
 def _cut_off(connection: Any) -> None:
-    """Cancel the statement, which also works through a pooler, and then keep the transaction from committing."""
+    """Cancel the statement, which also works through a pooler, and then end the transaction with its locks."""
     with suppress(connection.Error):
         if hasattr(connection, "cancel_safe"):
             connection.cancel_safe(timeout=_CANCEL_SECONDS)
