@@ -41,6 +41,8 @@ const (
 	bindingColumns = "mailbox_id, owner, owner_key, owner_since"
 	// A row has keptColumns, resent_at and bindingColumns in both outbox and outbox_sent.
 	keptColumns = applicationColumns + ", id, token, created_at, topic, data_key"
+	// taskFunctions are for every role that may insert rows.
+	taskFunctions = "{schema}.outbox_drop_task,\n    {schema}.outbox_find_task, {schema}.outbox_resend_task"
 )
 
 // Roles names the existing database roles that get access to the tables. An empty name gets no grant.
@@ -66,12 +68,12 @@ func (r Roles) formatGrants(schema string) (string, error) {
 	}{
 		{"--app-role", r.Application, []string{
 			"INSERT (" + applicationColumns + "),\n    SELECT (destination, id, token, created_at) ON {schema}.outbox",
-			"SELECT, INSERT, DELETE ON {schema}.inbox", "EXECUTE ON FUNCTION {schema}.outbox_drop_task",
+			"SELECT, INSERT, DELETE ON {schema}.inbox", "EXECUTE ON FUNCTION " + taskFunctions,
 		}},
 		{"--relay-role", r.Relay, []string{
 			"SELECT, INSERT, UPDATE, DELETE ON {schema}.outbox, {schema}.outbox_sent, {schema}.outbox_attempts",
 			"SELECT, INSERT, UPDATE ON {schema}.outbox_keys", "SELECT ON {schema}.outbox_tasks",
-			"EXECUTE ON FUNCTION {schema}.outbox_poll, {schema}.outbox_drop_task",
+			"EXECUTE ON FUNCTION {schema}.outbox_poll, " + taskFunctions,
 			"SELECT, UPDATE ON {schema}.outbox_state", "SELECT, UPDATE ON SEQUENCE {schema}.outbox_id_seq",
 		}},
 	} {

@@ -124,6 +124,25 @@ func upgradeBesideHandler(s *site, appURL string, upgrade func() error) {
 	Check(t, <-upgraded)
 }
 
+func TestApplicationResendsTheNewestRowOfATask(t *testing.T) {
+	s := newSite(t, "box")
+	app := &tables{Database: openDatabase(t, s.loginAs("resender")), tb: t}
+	Try(s.Init(t.Context(), Roles{Application: "resender"})).In(t)
+	const task = `'00000000-0000-0000-0000-000000000001'`
+	s.startRelay()
+	for sent, body := range []string{"'first'", "'second'"} {
+		app.exec(`INSERT INTO {schema}.outbox (destination, body, task) VALUES ('box', ` + body + `, ` + task + `)`)
+		harness.Eventually(t, "the row is kept", func() bool { return s.count(`{schema}.outbox_sent`) > sent })
+	}
+	if app.count(`{schema}.outbox_resend_task(`+task+`) AS outcome WHERE outcome = 'waiting'`) != 1 ||
+		app.count(`{schema}.outbox_resend_task(gen_random_uuid()) AS outcome WHERE outcome IS NULL`) != 1 {
+		t.Error("a resend reports the wrong outcome")
+	}
+	harness.Eventually(t, "the second row is sent again, under a new number", func() bool {
+		return s.count(`{schema}.outbox_sent WHERE id = 1 OR id = 3 AND resent_at IS NOT NULL`) == 2
+	})
+}
+
 func TestApplicationDropsTheRowsOfATask(t *testing.T) {
 	s := newSite(t, "box", "news.a", "news.b")
 	app := &tables{Database: openDatabase(t, s.loginAs("canceller")), tb: t}
@@ -137,6 +156,10 @@ func TestApplicationDropsTheRowsOfATask(t *testing.T) {
 	s.exec(`INSERT INTO {schema}.outbox_sent (sent_at, expired, destination, body, id, token, created_at)
 		SELECT now(), false, 'box', '', -n, gen_random_uuid(), now() FROM generate_series(1, 50000) AS n`)
 
+	if app.count(`{schema}.outbox_find_task(`+other+`) AS sent WHERE isfinite(sent)`) != 1 ||
+		app.count(`{schema}.outbox_find_task(`+task+`) AS sent WHERE sent = 'infinity'`) != 1 {
+		t.Error("the application cannot tell a kept row from a waiting one")
+	}
 	if app.count(`{schema}.outbox_drop_task(`+task+`) AS dropped WHERE dropped = 4`) != 1 ||
 		s.count(`{schema}.outbox`) != 0 || s.count(`{schema}.outbox_sent WHERE id > 0`) != 2 {
 		t.Error("the wrong rows were dropped")

@@ -142,7 +142,58 @@ BEGIN
     RETURN dropped;
 END
 $$;
-REVOKE ALL ON FUNCTION {schema}.outbox_index_task, {schema}.outbox_drop_task FROM PUBLIC;
+
+-- This returns when the newest kept row of a task was sent: infinity if a row waits, and NULL if there is none.
+CREATE FUNCTION {schema}.outbox_find_task(chosen uuid) RETURNS timestamptz LANGUAGE plpgsql STABLE
+SECURITY DEFINER SET search_path = {schema}, pg_temp SET enable_seqscan = off AS $$
+BEGIN
+    RETURN (SELECT max(sent_at) FROM outbox_tasks WHERE task = chosen);
+END
+$$;
+
+-- This sends the waiting rows of a task, or else its newest kept row, to whichever mailbox has the name today. It
+-- returns waiting, unreadable if the last relay had no key for a row, or NULL if there is no row. It leaves out the
+-- copies of topics. Each row gets a new number, so that a relay finds it as it finds any new row.
+CREATE FUNCTION {schema}.outbox_resend_task(chosen uuid) RETURNS text LANGUAGE plpgsql
+SECURITY DEFINER SET search_path = {schema}, pg_temp SET enable_seqscan = off AS $$
+DECLARE
+    place record;
+    moved record;
+    outcome text;
+BEGIN
+    -- A relay can move a row between the search and the deletion, and the second search then finds it.
+    FOR search IN 1..2 LOOP
+        FOR place IN SELECT * FROM outbox_tasks WHERE task = chosen ORDER BY sent_at DESC LOOP
+            IF place.sent_at = 'infinity' THEN
+                DELETE FROM outbox WHERE (destination, id, task) = (place.destination, place.id, chosen)
+                    AND topic IS NULL
+                RETURNING body, content_type, headers, order_key, delay, ttl, priority, traceparent, tracestate,
+                    token, created_at, data_key INTO moved;
+            ELSE
+                EXIT WHEN outcome IS NOT NULL;
+                DELETE FROM outbox_sent
+                WHERE (sent_at, id, destination, task) = (place.sent_at, place.id, place.destination, chosen)
+                    AND topic IS NULL AND NOT expired
+                RETURNING body, content_type, headers, order_key, delay, ttl, priority, traceparent, tracestate,
+                    token, created_at, data_key INTO moved;
+            END IF;
+            CONTINUE WHEN NOT FOUND;
+            INSERT INTO outbox (destination, body, content_type, headers, order_key, delay, ttl, priority, traceparent,
+                tracestate, token, created_at, data_key, task, resent_at)
+            VALUES (place.destination, moved.body, moved.content_type, moved.headers, moved.order_key, moved.delay,
+                moved.ttl, moved.priority, moved.traceparent, moved.tracestate, moved.token, moved.created_at,
+                moved.data_key, chosen, clock_timestamp());
+            outcome := CASE WHEN moved.data_key IS NULL
+                OR (SELECT wrapped_to FROM outbox_keys WHERE id = moved.data_key)
+                = (SELECT wrapped_to FROM outbox_keys ORDER BY id DESC LIMIT 1) THEN 'waiting' ELSE 'unreadable' END;
+        END LOOP;
+        EXIT WHEN outcome IS NOT NULL;
+    END LOOP;
+    RETURN outcome;
+END
+$$;
+REVOKE ALL ON FUNCTION {schema}.outbox_index_task, {schema}.outbox_drop_task, {schema}.outbox_find_task,
+    {schema}.outbox_resend_task FROM PUBLIC;
 
 -- This returns the range of each destination's rows that the snapshot seen could not see, and the snapshot that has
 -- found them. While there are none, it pauses for 5 ms, up to a number of times.
@@ -179,13 +230,16 @@ $$;
 FOR item IN
     SELECT 'ALTER ' || kind || ' ' || schema_name || '.' || name || ' OWNER TO ' || table_owner::text
     FROM (VALUES ('TABLE', 'outbox_keys'), ('TABLE', 'outbox_tasks'), ('FUNCTION', 'outbox_index_task'),
-        ('FUNCTION', 'outbox_drop_task'), ('FUNCTION', 'outbox_poll')) AS objects (kind, name)
+        ('FUNCTION', 'outbox_drop_task'), ('FUNCTION', 'outbox_find_task'), ('FUNCTION', 'outbox_resend_task'),
+        ('FUNCTION', 'outbox_poll')) AS objects (kind, name)
     UNION ALL
     SELECT 'GRANT ' || gets || ' ' || schema_name || '.' || name || ' TO '
         || CASE WHEN grantee = 0 THEN 'PUBLIC' ELSE grantee::regrole::text END
     FROM (VALUES
         ('outbox', 'INSERT', 'INSERT (task) ON', 'outbox'),
         ('outbox', 'INSERT', 'EXECUTE ON FUNCTION', 'outbox_drop_task'),
+        ('outbox', 'INSERT', 'EXECUTE ON FUNCTION', 'outbox_find_task'),
+        ('outbox', 'INSERT', 'EXECUTE ON FUNCTION', 'outbox_resend_task'),
         ('outbox_sent', 'SELECT', 'SELECT ON', 'outbox_keys'),
         ('outbox_sent', 'SELECT', 'SELECT ON', 'outbox_tasks'),
         ('outbox_sent', 'INSERT', 'INSERT, UPDATE ON', 'outbox_keys'),
