@@ -108,6 +108,9 @@ class Project:
     def list_notes(self):
         return self.ask("SELECT coalesce(array_agg(text ORDER BY id), '{}') FROM shop_note")
 
+    def list_states(self):
+        return self.ask("SELECT coalesce(array_agg(state::text ORDER BY enqueued_at), '{}') FROM sealmq_task")
+
     def close(self):
         for program in self._started:
             program.kill_group()

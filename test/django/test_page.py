@@ -22,16 +22,15 @@ def test_the_page(project, after_tutorial):
         project.run(next(block for block in read_blocks("start/python.md", "sh") if "service add" in block))
     assert len(ADDITIONS) == TEXT.count("```python")
     assert sum(source.count("\n") for _, source in ADDITIONS[:2]) <= 10
-    install, migrate, cluster, relay, worker, enqueue = "".join(read_blocks(PAGE, "sh")).splitlines()
+    install, migrate, cluster, enqueue, worker = "".join(read_blocks(PAGE, "sh")).splitlines()
     assert install.startswith("pip install ")
 
     for name, source in ADDITIONS[:2]:
         project.add(name, source)
     project.run(migrate)
     assert project.start(cluster).read()
-    project.start(relay)
-    working = project.start(worker)
     project.run(enqueue)
+    working = project.start(worker)
     assert [working.read(), working.read()] == ["working on shop.default", "hello Ann"]
     working.send_signal(signal.SIGTERM)
     assert working.wait(PATIENCE) == 0
@@ -47,5 +46,5 @@ def test_the_page(project, after_tutorial):
     assert json.loads(project.run("sealmq -q recv shop.mails --wait 60s")) == {"order": 18}
     assert project.ask("SELECT array_agg(order_id ORDER BY id) FROM shop_invoice") == [17, 18]
     assert "Ran 1 test" in project.manage("test")
-    eventually(lambda: project.attempt("python manage.py sealmq_outbox status").returncode == 0)
+    eventually(lambda: project.attempt("python manage.py sealmq_status").returncode == 0)
     assert project.manage("sealmq_prune") == "deleted 0 keys\n"

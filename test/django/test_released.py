@@ -1,9 +1,9 @@
 """A project that follows the manual of the last release keeps working with the application."""
 
 import pytest
-from helpers import eventually
+from helpers import eventually, is_empty
 
-from conftest import needs_tasks
+from conftest import HERE, needs_tasks
 
 SETTINGS = """
 SEALMQ = {
@@ -63,10 +63,27 @@ def test_the_commands_keep_their_flags(project, line):
 
 
 @needs_tasks
-def test_a_waiting_task_still_runs(project, mq):
+def test_its_tables_migrate_and_only_its_unfinished_tasks_run(project, mq):
+    def encode_task(name):
+        return WAITING_TASK.replace('"0.7"', f'"{name}"')
+
+    project.manage("migrate")
     project.install(OPTIONS)
     project.add("shop/released.py", TASK)
-    project.manage("migrate")
+    tables, _ = (HERE / "../../outbox/testdata/0.7.0.sql").read_text().split("GRANT", 1)
+    project.database.execute(tables)
+    project.database.execute("INSERT INTO django_migrations VALUES (DEFAULT, 'sealmq', '0001_initial', now())")
+    mq.ensure_mailbox("shop.default")
+    mq.send("shop.default", encode_task("dead"))
+    mq.receive("shop.default", wait=60)[0].nack(final=True)
+    finished = mq.send("shop.default", encode_task("finished"))
+    project.database.execute("INSERT INTO sealmq.inbox VALUES (%s)", [f"shop.default shop {finished.id}"])
+    mq.send("shop.default", encode_task("sent"))
+    row = [encode_task("unsent").encode()]
+    project.database.execute("INSERT INTO sealmq.outbox (destination, body) VALUES ('shop.default', %s)", row)
+
+    output = project.manage("migrate")
+    assert "sealmq.0002" in output and "sealmq.0003" in output and "sealmq.0001" not in output
     project.start_worker()
-    mq.send("shop.default", WAITING_TASK)
-    eventually(lambda: project.list_notes() == ["0.7.0"])
+    eventually(lambda: sorted(project.list_states()) == ["dead", *["successful"] * 3] and is_empty(mq, "shop.default"))
+    assert sorted(project.list_notes()) == ["sent.0", "unsent.0"]

@@ -49,14 +49,11 @@ with pytest.raises(ZeroDivisionError), transaction.atomic():
     1 / 0
 with pytest.raises(InvalidTask, match="Move it to an application"):
     outside.stray.enqueue()
-with pytest.raises(InvalidTask, match="three quarters"):
-    note.using(run_after=timezone.now() + timedelta(days=10, hours=13)).enqueue("late")
-result = note.using(run_after=timezone.now() + timedelta(days=10, hours=11), queue_name="mails").enqueue("later")
-with pytest.raises(NotImplementedError):
-    result.refresh()
+note.using(run_after=timezone.now() + timedelta(days=6, hours=11), queue_name="mails").enqueue("later")
 """)
     rows = project.database.execute("SELECT destination, round(extract(epoch FROM delay) / 3600) FROM sealmq.outbox")
-    assert rows.fetchall() == [("shop.mails", 251)]
+    assert rows.fetchall() == [("shop.mails", 155)]
+    assert project.list_states() == ["ready"]
 
 
 def test_refused_arguments_leave_the_transaction_intact(project):
@@ -82,6 +79,8 @@ with transaction.atomic():
             with pytest.raises(InvalidTask, match=cause) as raised:
                 note.enqueue(text=value)
             assert "secret" not in "".join(traceback.format_exception(raised.value))
+    with pytest.raises(TypeError, match="Unsupported type"):  # So it is with Django's own backends.
+        note.enqueue(timezone.now())
     Note.objects.create(text="stored")
     for value in ("я" * 500_000, "\\\\\\udcff\\0", nest(256)):
         note.enqueue(value)
@@ -89,7 +88,7 @@ with transaction.atomic():
     assert project.list_notes() == ["stored"]
     bodies = project.ask("SELECT array_agg(convert_from(body, 'UTF8') ORDER BY id) FROM sealmq.outbox")
     assert [json.loads(body)["args"] for body in bodies[:2]] == [["я" * 500_000], ["\\\udcff\0"]]
-    assert len(bodies) == 3
+    assert len(bodies) == len(project.list_states()) == 3
 
 
 def test_priorities_delays_and_scopes(project, mq):
@@ -102,8 +101,6 @@ for priority in (-1, 0, 1, 50):
     eventually(lambda: mq.show_mailbox(BOX).ready == 4)
     project.start_worker("--concurrency 1")
     assert await_notes(project, mq, 4) == ["50", "1", "0", "-1"]
-    assert "shop.default has a ttl of 1d" in project.read_log()
-    assert "shop.mails has" not in project.read_log()
     assert mq.show_mailbox("shop.mails").settings["retry_order"] == "turns"
 
     project.execute(f"""{IMPORTS}
@@ -114,7 +111,7 @@ note_async.enqueue("async ü")
 """)
     expected = ["language en-us", "language en-us", "lost", "async ü", "after async ü"]
     assert await_notes(project, mq, 9)[4:] == expected
-    assert project.ask("SELECT count(*) FROM sealmq.inbox") == 9
+    assert project.list_states() == ["successful"] * 9
 
     began = time.time()
     project.execute(f"{IMPORTS}note.using(run_after=timezone.now() + timedelta(seconds=4)).enqueue('due')")
@@ -129,7 +126,8 @@ def test_retries_count_attempts_and_send_signals(project, mq):
     enqueued, task_id = project.execute(f"{IMPORTS}print(stumble.enqueue().id)").split()
     assert await_notes(project, mq, 3) == [f"attempt {n} False {task_id}" for n in (1, 2, 3)]
     signals = [enqueued] + [worker.read() for _ in range(6)]
-    assert signals == ["READY", "RUNNING", "FAILED builtins.ValueError", "RUNNING", "READY", "RUNNING", "SUCCESSFUL"]
+    later = ["FAILED", "RUNNING", "READY", "RUNNING", "SUCCESSFUL"]
+    assert signals == ["READY", "RUNNING", *(f"{status} builtins.ValueError" for status in later)]
     assert "the first attempt fails" in project.read_log()
 
 
@@ -168,8 +166,11 @@ def test_an_exit_or_an_open_transaction_fails_only_its_task(project, mq):
 
 
 def test_tasks_wait_for_their_inbox_without_failing(project, mq):
+    def count_postponements(cause):
+        return sum("postponed" in line and cause in line for line in project.read_log().splitlines())
+
     def postpone_tasks(cause):
-        eventually(lambda: project.read_log().count(cause) >= 2 and mq.show_mailbox(BOX).leased == 0)
+        eventually(lambda: count_postponements(cause) >= 2 and mq.show_mailbox(BOX).leased == 0)
         assert mq.show_mailbox(BOX).delayed == 2
 
     mq.ensure_mailbox(BOX, failures=1)
@@ -209,11 +210,13 @@ def test_what_a_crash_repeats(project, mq):
     project.start_relay()
     worker = project.start_worker()
     assert {worker.read(), worker.read()} == {"begun plain", "begun once"}
-    eventually(lambda: project.ask("SELECT count(*) FROM sealmq.inbox") == 1)
+    eventually(lambda: "successful" in project.list_states())
     worker.kill_group()
     (project.directory / "hold").unlink()
     project.start_worker()
     assert sorted(await_notes(project, mq, 6)) == ["child of once", *["child of plain"] * 2, "once", "plain", "plain"]
+    lost = "SELECT array_agg(attempts) FROM sealmq_task WHERE errors::text LIKE '%.WorkerLost%'"
+    assert project.ask(lost) == [2, 2]
 
 
 def test_a_restore_repeats_no_task_and_loses_none(project):
@@ -267,20 +270,3 @@ def test_a_hook_surrounds_each_job(project, mq):
     worker = project.start_worker()
     mq.send(BOX, encode_call("shop.tasks.beget_once", "job"))
     assert [worker.read() for _ in range(3)] == ["enter", "begun job", "exit"]
-
-
-def test_prune_deletes_only_old_keys_of_the_queues(project, mq):
-    project.add("backends.py", "from sealmq.django.tasks import Backend\nclass Subclass(Backend): pass")
-    project.configure("TASKS['default']['BACKEND'] = 'backends.Subclass'")
-    project.start_worker()
-    mq.send(BOX, encode_call("shop.tasks.note", "old"))
-    await_notes(project, mq, 1)
-    project.database.execute("""
-        INSERT INTO sealmq.inbox SELECT 'shop.mails shop ' || n FROM generate_series(1, 10001) AS n;
-        INSERT INTO sealmq.inbox VALUES ('shop.default.eu shop 1'), ('billing.orders shop 1');
-        UPDATE sealmq.inbox SET handled_at = now() - interval '64 days';
-        INSERT INTO sealmq.inbox VALUES ('shop.default shop 1', now() - interval '62 days')
-    """)
-    assert "must exceed the TTL" in project.refuse("sealmq_prune --days 13")
-    assert project.manage("sealmq_prune") == "deleted 10002 keys\n"
-    assert project.ask("SELECT count(*) FROM sealmq.inbox") == 3

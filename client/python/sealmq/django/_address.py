@@ -34,14 +34,23 @@ _IRRELEVANT = {
 
 def build_relay_environment(max_connections: int | None = None) -> dict[str, str]:
     """Return the variables with which `sealmq outbox` uses the project's database and credentials."""
+    variables = build_database_variables(max_connections)
+    return build_environment() | variables
+
+
+def build_database_variables(max_connections: int | None = None) -> dict[str, str]:
     chosen = read_settings()
     db = connections[chosen.database]
     if db.vendor != "postgresql":
         raise ImproperlyConfigured(f"the outbox needs PostgreSQL, and the database {db.alias!r} is {db.display_name}")
     variables = _build_variables(db.settings_dict, chosen.relay_database, max_connections)
+    return variables | {"SEALMQ_OUTBOX_WRAPPER": name_command("sealmq_outbox")}
+
+
+def name_command(name: str) -> str:
+    """Return a management command as a hint prints it."""
     script = sys.argv[0] if sys.argv[0].endswith("manage.py") else "manage.py"
-    variables["SEALMQ_OUTBOX_WRAPPER"] = shlex.join(["python", script, "sealmq_outbox"])
-    return build_environment() | variables
+    return shlex.join(["python", script, name])
 
 
 def _build_variables(

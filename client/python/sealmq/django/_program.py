@@ -30,11 +30,11 @@ def read_output(*arguments: str, environment: dict[str, str] | None = None) -> s
     except OSError as error:
         raise explain_start_failure(program, error) from error
     if done.returncode != 0:
-        raise _explain_failure(done.stderr.decode(errors="replace").strip())
+        raise explain_output(done.stderr.decode(errors="replace").strip())
     return done.stdout.decode()
 
 
-def _explain_failure(text: str) -> ConfigError:
+def explain_output(text: str) -> ConfigError:
     try:
         fields = json.loads(text)  # With --output=json, an error is JSON too.
         return make_config_error(fields["message"], fields.get("hint", ""))

@@ -18,6 +18,8 @@ BACKEND = "sealmq.django.tasks.Backend"
 _MAILBOX = re.compile(r"([a-z0-9][a-z0-9_-]*\.)*[a-z0-9][a-z0-9_-]*")
 _MAX_MAILBOX_LENGTH = 255
 _MIN_TTL, _DEFAULT_TTL = timedelta(minutes=1), timedelta(days=14)
+_MIN_KEEP, _MAX_KEEP = timedelta(days=63), timedelta(days=36_500)
+_SECONDS_BY_UNIT = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86400}
 
 _TYPE_BY_SETTING: dict[str, tuple[type, ...]] = {
     "AROUND": (str,),
@@ -28,7 +30,14 @@ _TYPE_BY_SETTING: dict[str, tuple[type, ...]] = {
     "SCHEMA": (str,),
     "TRACING": (bool,),
 }
-_TYPE_BY_OPTION: dict[str, tuple[type, ...]] = {"PREFIX": (str,), "SENDERS": (list, tuple, set), "TTL": (timedelta,)}
+_TYPE_BY_OPTION: dict[str, tuple[type, ...]] = {
+    "KEEP": (timedelta,),
+    "PREFIX": (str,),
+    "RECORDS": (bool,),
+    "RETURN_VALUES": (bool,),
+    "SENDERS": (list, tuple, set),
+    "TTL": (timedelta,),
+}
 
 
 @dataclass(frozen=True, repr=False)
@@ -50,6 +59,10 @@ class Queues:
     mailbox_by_name: Mapping[str, str]
     senders: frozenset[str]
     ttl: timedelta
+    keep: timedelta
+    has_records: bool
+    """Whether `enqueue` adds a record. A worker always keeps them."""
+    has_return_values: bool
 
 
 def read_settings() -> Settings:
@@ -95,10 +108,28 @@ def read_queues(backend: str) -> Queues:
     ttl = options.get("TTL", _DEFAULT_TTL)
     if ttl < _MIN_TTL:
         raise ImproperlyConfigured(f"{place}['OPTIONS']['TTL'] must be at least a minute")
+    keep = options.get("KEEP", _MIN_KEEP)
+    if not _MIN_KEEP <= keep <= _MAX_KEEP:
+        raise ImproperlyConfigured(f"{place}['OPTIONS']['KEEP'] must be {_MIN_KEEP.days} to {_MAX_KEEP.days} days")
+    has_records, has_return_values = options.get("RECORDS", True), options.get("RETURN_VALUES", False)
+    if has_return_values and not has_records:
+        raise ImproperlyConfigured(f"{place}['OPTIONS'] cannot have RETURN_VALUES without RECORDS")
     mailboxes = {name: f"{options['PREFIX']}{name}" for name in names}
     for name, mailbox in mailboxes.items():
         check_mailbox(mailbox, f"the queue {name!r} of {place}")
-    return Queues(backend, mailboxes, frozenset(options.get("SENDERS", ())), ttl)
+    return Queues(backend, mailboxes, frozenset(options.get("SENDERS", ())), ttl, keep, has_records, has_return_values)
+
+
+def map_queues() -> dict[str, Queues]:
+    """Return the backend of each mailbox that is a queue."""
+    backends = map(read_queues, list_backends())
+    return {mailbox: queues for queues in backends for mailbox in queues.mailbox_by_name.values()}
+
+
+def parse_duration(text: str) -> timedelta:
+    """Read a mailbox's setting, such as 1d12h."""
+    parts = re.findall(r"([\d.]+)(ms|[smhd])", text)
+    return timedelta(seconds=sum(float(count) * _SECONDS_BY_UNIT[unit] for count, unit in parts))
 
 
 def check_mailbox(name: object, owner: str) -> None:

@@ -36,6 +36,15 @@ def ensure_tables(connection: Any) -> None:
             cursor.execute(read_output(*printing, f"--relay-role={role}"))
 
 
+def ensure_identity(connection: Any) -> None:
+    """Give the configured database its identity, unless it has one, or is migrated to a time before the records."""
+    if connection.alias == read_settings().database and connection.vendor == "postgresql":
+        with connection.cursor() as cursor:
+            cursor.execute("SELECT to_regclass('sealmq_database')")
+            if cursor.fetchone()[0]:
+                cursor.execute("INSERT INTO sealmq_database VALUES (1, gen_random_uuid()) ON CONFLICT DO NOTHING")
+
+
 def _check_right_to_create(cursor: Any, schema: str) -> None:
     cursor.execute("SELECT has_database_privilege(current_database(), 'CREATE'), quote_ident(current_user)")
     may_create, role = cursor.fetchone()
@@ -47,11 +56,11 @@ def _check_right_to_create(cursor: Any, schema: str) -> None:
 
 
 def empty_tables(connection: Any) -> None:
-    """Delete the messages and the inbox's keys, if this is the configured database."""
+    """Delete the messages, the inbox's keys and the records, if this is the configured database."""
     chosen = read_settings()
     if connection.alias == chosen.database and connection.vendor == "postgresql":
         schema = quote_schema(chosen.schema)
         names = ("outbox", "outbox_sent", "outbox_attempts", "outbox_tasks", "inbox")
         tables = (f"{schema}.{name}" for name in names)
         with connection.cursor() as cursor:
-            cursor.execute(f"TRUNCATE {', '.join(tables)}")
+            cursor.execute(f"TRUNCATE {', '.join(tables)}, sealmq_task")

@@ -2,126 +2,254 @@
 
 from __future__ import annotations
 
-import uuid
+import logging
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import replace
-from traceback import format_exception
+from traceback import format_exception, format_tb
 from typing import Any
 
 from django.db import Error, connections
-from django.tasks import TaskContext, TaskResult, TaskResultStatus
+from django.tasks import TaskContext, TaskResultStatus
 from django.tasks.base import TaskError
 from django.tasks.exceptions import InvalidTask
 from django.tasks.signals import task_finished, task_started
 from django.utils import timezone
 
 from .. import postgres
-from .._errors import ConfigError, NeverAgain, NotNow
+from .._calls import clamp_delay
+from .._errors import ConfigError, NeverAgain, NotNow, unwrap_verdict
 from .._forks import ForkExit
 from .._message import Message
+from ..postgres._django import Transaction
 from ..postgres._inbox import postpone_message, refuse_unrun_work
-from ..postgres._statements import find_state
-from . import _inbox
+from . import _inbox, _records
+from ._frames import describe_error, describe_fate, make_printable
+from ._own_connections import borrow_connection
+from ._presence import Claim, presence
+from ._results import Result, encode_value, list_errors, list_workers, set_fields
 from ._settings import Queues, read_settings
+from ._sql import explain_failure, own_transaction
 from ._task_lookup import find_task
-from ._task_message import decode_call
+from ._task_message import TaskCall, decode_call, find_wait, prepare_row
 from ._transactions import refusing_open_transactions
+from .errors import TimeLimitExceeded
 from .tasks import Backend
+
+_log = logging.getLogger("sealmq")
+
+_BUSY_SECONDS = 3
+_LONGEST_POSTPONEMENT = 20
+"""A task that is early by at most so many seconds waits in its mailbox. That is less than the shortest hop."""
 
 
 class TaskRunner:
     def __init__(self, queues: Queues, name: str, service: str) -> None:
-        self._backend = queues.backend
+        self._queues = queues
         self._name = name
-        self._senders = queues.senders | {service}
-        self._worker_id = uuid.uuid4().hex
+        self.senders = queues.senders | {service}
 
     def handle_message(self, message: Message) -> None:
-        if message.sender not in self._senders:
+        if message.sender not in self.senders:
             raise NeverAgain(f"{message.sender} is not among the backend's SENDERS")
-        run = _Run(self._prepare_result(message))
-        try:
-            _run_unless_recorded(run, message)
-        except BaseException as error:
-            if run.has_started:
-                run.report_end(error)
-            elif isinstance(error, Error | ConfigError):  # The call is not the task's, so even a wrong one waits.
-                raise postpone_message(_explain_inbox(error)) from error
-            raise
-        if run.has_started:  # Otherwise it was a duplicate.
-            run.report_end(None)
-
-    def _prepare_result(self, message: Message) -> TaskResult:
         call = decode_call(message)
-        task = find_task(call.task)
-        changes = {"backend": self._backend, "queue_name": self._name}
-        try:
-            task = replace(task, **changes, priority=call.priority, run_after=call.run_after)
-        except InvalidTask as error:
-            raise NeverAgain(str(error)) from None
-        now = timezone.now()
-        return TaskResult(
-            task=task,
-            id=call.id,
-            status=TaskResultStatus.RUNNING,
-            enqueued_at=call.enqueued_at,
-            started_at=now,
-            last_attempted_at=now,
-            finished_at=None,
-            args=call.args,
-            kwargs=call.kwargs,
-            backend=self._backend,
-            errors=[],
-            worker_ids=[""] * (message.attempt - 1) + [self._worker_id],  # Django counts these as the attempts.
-        )
+        if call.database is None:
+            with _borrowing_or_postponing() as db:
+                record_id, is_recorded = _inbox.adopt_plain_call(db, call, message)
+            if not is_recorded:
+                self._run_task(call, message, record_id)
+        elif wait := find_wait(call):
+            self._hop_on(call, message, wait)
+        else:
+            self._run_task(call, message, call.id)
+
+    def _hop_on(self, call: TaskCall, message: Message, wait: float) -> None:
+        """Send an early task through the outbox again. A second copy hops too, and the record skips it in the end."""
+        with _borrowing_or_postponing() as db:
+            if not _is_unfinished(db, call, message):
+                return
+            if wait <= _LONGEST_POSTPONEMENT:
+                raise NotNow(wait)
+            delay = _records.choose_delay(db, message.mailbox, wait, self._queues.ttl)
+            with own_transaction(db):
+                if not _records.note_hop(db, call.id, delay):
+                    raise NotNow(_BUSY_SECONDS)
+                Transaction(db).insert_row(prepare_row(call, message.mailbox, message.body, delay))
+
+    def _run_task(self, call: TaskCall, message: Message, record_id: str) -> None:
+        with presence.claiming(record_id, message) as claim:
+            if claim is None:
+                raise NotNow(_BUSY_SECONDS)
+            with _borrowing_or_postponing() as db:
+                attempt = _records.start_attempt(db, record_id, presence.id)
+                if attempt is None and not _is_unfinished(db, call, message):
+                    return
+                attempt = attempt or _records.start_attempt(db, record_id, presence.id)
+            if attempt is None:  # Another worker runs it, or an open transaction is cancelling it.
+                raise NotNow(_BUSY_SECONDS)
+            _Run(self._queues, self._name, call, claim, record_id, attempt).perform(message)
 
 
-def _run_unless_recorded(run: _Run, message: Message) -> None:
-    if getattr(run.result.task.func, "sealmq_once", False):
-        with refusing_open_transactions():
-            postgres.handle_once(connections[read_settings().database], message, lambda _: run.call_task())
-    elif not _inbox.is_recorded(message):
-        with refusing_open_transactions():
-            run.call_task()
-        _inbox.record_message(message)
+@contextmanager
+def _borrowing_or_postponing() -> Iterator[Any]:
+    """Lend a connection. Its statements are not the task's, so even a wrong one counts no failure."""
+    try:
+        with borrow_connection() as db:
+            yield db
+    except Error as error:
+        raise postpone_message(explain_failure(error)) from None
 
 
-def _explain_inbox(error: BaseException) -> str:
-    if isinstance(error, ConfigError) and error.__cause__:
-        error = error.__cause__
-    return "it has no inbox. Run manage.py migrate" if find_state(error) in ("42P01", "3F000") else str(error)
+def _is_unfinished(db: Any, call: TaskCall, message: Message) -> bool:
+    """Report whether the task has yet to run. A task of another database gets its record here."""
+    record_id, state = _records.adopt_call(db, call, message)
+    if state == "undone":
+        raise NeverAgain(f"the enqueue of the task {record_id} was undone: its database has no record of it")
+    if state in ("successful", "cancelled"):
+        _records.note_copy(db, record_id)
+        return False
+    return True
+
+
+class _Superseded(Exception):
+    """Rolls back a task with @once that was finished or cancelled while its worker counted as dead."""
 
 
 class _Run:
     """One attempt, with Django's signals. An error of their receivers is logged, and does not repeat the task."""
 
-    def __init__(self, result: TaskResult) -> None:
-        self.result = result
-        self.has_started = False
+    def __init__(
+        self, queues: Queues, name: str, call: TaskCall, claim: Claim, record_id: str, attempt: _records.Attempt
+    ) -> None:
+        self._queues = queues
+        self._name = name
+        self._call = call
+        self._claim = claim
+        self._record_id = record_id
+        self._attempt = attempt
+        self._result: Any = None
+        self._value: str | None = None
+        self._has_begun = self._is_recorded = False
+        self._replaced: BaseException | None = None
+        """The task's own exception, if another has to stand for it in the worker."""
 
-    def call_task(self) -> None:
-        result, task = self.result, self.result.task
-        self.has_started = True
-        task_started.send_robust(Backend, task_result=result)
+    def perform(self, message: Message) -> None:
+        try:
+            self._result = self._prepare_result()
+            with refusing_open_transactions():
+                task_started.send_robust(Backend, task_result=self._result)
+                if getattr(self._result.task.func, "sealmq_once", False):
+                    self._call_once(message)
+                else:
+                    self._call_task()
+        except _Superseded:
+            return
+        except BaseException as error:
+            self._end_with_error(message, error)
+            raise
+        if not self._is_recorded:
+            self._write_end(lambda db: self._record_success(db, message))
+        set_fields(self._result, status=TaskResultStatus.SUCCESSFUL, finished_at=timezone.now())
+        task_finished.send_robust(Backend, task_result=self._result)
+
+    def _prepare_result(self) -> Result:
+        call, attempt, backend = self._call, self._attempt, self._queues.backend
+        task = find_task(call.task)
+        try:
+            task = replace(
+                task, backend=backend, queue_name=self._name, priority=call.priority, run_after=call.run_after
+            )
+        except InvalidTask as error:
+            raise NeverAgain(str(error)) from None
+        return Result(
+            task=task,
+            id=call.id,
+            status=TaskResultStatus.RUNNING,
+            enqueued_at=call.enqueued_at,
+            started_at=attempt.first_at,
+            last_attempted_at=attempt.began_at,
+            finished_at=None,
+            args=call.args,
+            kwargs=call.kwargs,
+            backend=backend,
+            errors=list_errors(attempt.errors),
+            worker_ids=list_workers(attempt.worker_ids, attempt.number),
+        )
+
+    def _call_once(self, message: Message) -> None:
+        def call_and_record(db: Any) -> None:
+            self._call_task()
+            if _can_commit(db):  # Otherwise handle_once names the cause.
+                if not _records.note_success(db, self._record_id, self._attempt.number, self._value, is_done=False):
+                    raise _Superseded
+                self._is_recorded = True
+
+        try:
+            postgres.handle_once(connections[read_settings().database], message, call_and_record)
+        except (Error, ConfigError) as error:
+            if self._has_begun:
+                raise
+            raise postpone_message(explain_failure(error.__cause__ or error)) from None
+
+    def _call_task(self) -> None:
+        result, task = self._result, self._result.task
         context = [TaskContext(task_result=result)] if task.takes_context else []
+        self._has_begun = True
         try:
             with ForkExit():
                 returned = task.call(*context, *result.args, **result.kwargs)
         except SystemExit as error:  # As in Django's own backend, it fails the task. A command may have raised it.
+            self._replaced = error
             raise RuntimeError(f"the task has called sys.exit({error.code!r})") from error
         refuse_unrun_work(returned)
-        self._set_fields(_return_value=returned)
+        if self._queues.has_return_values:
+            try:
+                self._value = encode_value(returned)
+            except (RecursionError, TypeError, ValueError) as error:  # A retry would only repeat the task's effects.
+                self._replaced = error
+                raise NeverAgain(f"the task's return value cannot be stored: {error}") from error
+        set_fields(result, _return_value=returned)
 
-    def report_end(self, error: BaseException | None) -> None:
-        if error is None:
-            self._set_fields(status=TaskResultStatus.SUCCESSFUL, finished_at=timezone.now())
-        elif isinstance(error, NotNow):
-            self._set_fields(status=TaskResultStatus.READY)
+    def _record_success(self, db: Any, message: Message) -> None:
+        _records.note_success(db, self._record_id, self._attempt.number, self._value, is_done=True)
+        if self._call.database is None:  # A worker of 0.7.0 may get a copy.
+            _inbox.record_message(db, message)
+
+    def _end_with_error(self, message: Message, error: BaseException) -> None:
+        verdict, attempts, shown = unwrap_verdict(error), self._attempt.number, self._replaced or error
+        fields, delay = None, None if isinstance(verdict, NeverAgain) or message.last_try else message._backoff
+        if self._claim.is_overdue():  # The error is only the limit's effect, such as a cancelled statement.
+            fields = describe_fate(TimeLimitExceeded, "".join(format_tb(error.__traceback__)))
+            delay = message._backoff  # The process's owner gives the verdict, and a visit finds a dead letter.
+        elif isinstance(verdict, NotNow):
+            attempts, delay = attempts - (not self._has_begun), clamp_delay(verdict.seconds)
+        elif isinstance(verdict, KeyboardInterrupt) or (message.cancelled and not isinstance(verdict, NeverAgain)):
+            attempts, delay = attempts - 1, 0
         else:
-            path = f"{type(error).__module__}.{type(error).__qualname__}"
-            self.result.errors.append(TaskError(exception_class_path=path, traceback="".join(format_exception(error))))
-            self._set_fields(status=TaskResultStatus.FAILED, finished_at=timezone.now())
-        task_finished.send_robust(Backend, task_result=self.result)
+            fields = describe_error(shown)
+        if fields:
+            path, kind = make_printable(self._call.task[:200]), fields["exception_class_path"]
+            _log.warning("attempt %d of the task %s (%s) has failed with %s", attempts, self._record_id, path, kind)
+        self._write_end(lambda db: _records.note_failure(db, self._record_id, presence.id, attempts, fields, delay))
+        if self._result is None:
+            return
+        if fields is None:
+            set_fields(self._result, status=TaskResultStatus.READY)
+        else:  # The receivers are in the process that has the arguments, so they get the text too.
+            self._result.errors.append(TaskError(**fields | {"traceback": "".join(format_exception(shown))}))
+            set_fields(self._result, status=TaskResultStatus.FAILED, finished_at=timezone.now())
+        task_finished.send_robust(Backend, task_result=self._result)
 
-    def _set_fields(self, **fields: Any) -> None:
-        for name, value in fields.items():
-            object.__setattr__(self.result, name, value)  # Django's own backends change the frozen result so.
+    def _write_end(self, write: Callable[[Any], object]) -> None:
+        """An error must not fail a task that has succeeded, because that would repeat it for certain."""
+        try:
+            with borrow_connection() as db:
+                write(db)
+        except Error as error:
+            self._claim.late_write = write
+            _log.warning("the end of the task %s will be recorded later: %s", self._record_id, explain_failure(error))
+
+
+def _can_commit(db: Any) -> bool:
+    in_transaction = 2  # This is libpq's PQTRANS_INTRANS.
+    return bool(db.connection and not db.needs_rollback and db.connection.info.transaction_status == in_transaction)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import logging
-import re
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, nullcontext
@@ -23,7 +22,6 @@ from ._settings import list_backends, read_queues, read_settings
 _log = logging.getLogger("sealmq")
 
 _RETRY_SECONDS = 2
-_SECONDS_BY_UNIT = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86400}
 
 
 @dataclass(frozen=True)
@@ -34,6 +32,7 @@ class Source:
     handler: Callable[[Message], object]
     queue: str | None = None
     ttl: timedelta | None = None
+    senders: frozenset[str] | None = None
 
 
 def list_sources() -> list[Source]:
@@ -46,7 +45,8 @@ def list_sources() -> list[Source]:
         service = json.loads(read_output("--output=json", "id", "show", environment=build_environment()))["name"]
         for queues in map(read_queues, backends):
             for name, mailbox in queues.mailbox_by_name.items():
-                sources.append(Source(mailbox, TaskRunner(queues, name, service).handle_message, name, queues.ttl))
+                runner = TaskRunner(queues, name, service)
+                sources.append(Source(mailbox, runner.handle_message, name, queues.ttl, runner.senders))
     return sources
 
 
@@ -64,20 +64,10 @@ def prepare_mailbox(mq: Client, source: Source) -> None:
 
 def _try_mailbox(mq: Client, source: Source) -> None:
     try:
-        ttl = mq.show_mailbox(source.mailbox).settings["ttl"]
+        mq.show_mailbox(source.mailbox)
     except NotFoundError, PermissionDeniedError:  # A service may inspect only the mailboxes that it has.
         # The default has turns only from feature level 8, and the cluster's upgrade may be unfinished.
         mq.ensure_mailbox(source.mailbox, retry_order="turns", ttl=source.ttl)
-        return
-    parts = re.findall(r"([\d.]+)(ms|[smhd])", ttl)
-    seconds = sum(float(count) * _SECONDS_BY_UNIT[unit] for count, unit in parts)
-    if source.ttl and 0 < seconds < source.ttl.total_seconds():
-        _log.warning(
-            "%s has a ttl of %s, which is less than the backend's option TTL, so a task can expire before its "
-            "run_after. Lower the option, or raise the mailbox's ttl",
-            source.mailbox,
-            ttl,
-        )
 
 
 @contextmanager

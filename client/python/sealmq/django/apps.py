@@ -10,7 +10,7 @@ from django.db import connections
 from django.db.models.signals import post_migrate
 
 from ._checks import check_settings
-from ._tables import ensure_tables
+from ._tables import ensure_identity, ensure_tables
 
 
 class SealMQConfig(AppConfig):
@@ -26,3 +26,4 @@ class SealMQConfig(AppConfig):
 def _complete_migration(using: str, **_: Any) -> None:
     """Tests can run without migrations, and the relay can get its role long after them."""
     ensure_tables(connections[using])
+    ensure_identity(connections[using])

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 import uuid
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -13,26 +12,43 @@ from django.core import checks
 from django.db import connections, transaction
 from django.tasks import Task, TaskResult, TaskResultStatus
 from django.tasks.backends.base import BaseTaskBackend
-from django.tasks.exceptions import InvalidTask
+from django.tasks.exceptions import InvalidTask, TaskResultDoesNotExist
 from django.tasks.signals import task_enqueued
 from django.utils import timezone
 
 from .._errors import InvalidRequestError
-from ..postgres._outbox import OutboxOptions, prepare_insert, run_insert
+from ..postgres._outbox import run_insert
+from . import _records
 from ._databases import refuse_other_transaction
-from ._settings import Queues, read_queues, read_settings
+from ._results import Result, build_result, find_record
+from ._settings import read_queues, read_settings
 from ._task_lookup import check_path
-from ._task_message import MAX_DEPTH, choose_priority, encode_call
+from ._task_message import MAX_DEPTH, build_call, encode_call, find_wait, is_identifier, name_database, prepare_row
 
-__all__ = ["Backend", "once"]
+__all__ = ["Backend", "cancel", "once"]
 
 
-_MAX_DELAY_SHARE = 0.75
-"""The TTL counts from the send, so the rest of it is the time in which the task can run."""
+def cancel(result_id: str) -> bool:
+    """Cancel a task by the id of its result, in the current transaction, and delete its rows from the outbox.
+
+    Returns:
+        True if the task will not run, also if it was cancelled before. False if it is running or has succeeded.
+
+    Raises:
+        TaskResultDoesNotExist: No task has this id.
+    """
+    db = connections[read_settings().database]
+    if not is_identifier(result_id):
+        raise TaskResultDoesNotExist(result_id)
+    with transaction.mark_for_rollback_on_error(db.alias):
+        state = "cancelled" if _records.cancel_task(db, result_id) else _records.find_state(db, result_id)
+    if state is None:
+        raise TaskResultDoesNotExist(result_id)
+    return state == "cancelled"
 
 
 def once[Function: Callable[..., Any]](function: Function) -> Function:
-    """Run a task in the transaction that records it in the inbox. Put this below `@task`.
+    """Run a task in the transaction that records its success. Put this below `@task`.
 
     Its changes to the database, and the tasks that it enqueues, then take effect exactly once.
     """
@@ -45,11 +61,16 @@ def once[Function: Callable[..., Any]](function: Function) -> Function:
 class Backend(BaseTaskBackend):
     supports_async_task = True
     supports_defer = True
-    supports_get_result = False
+    supports_get_result = True
     supports_priority = True
 
+    def __init__(self, alias: str, params: dict[str, Any]) -> None:
+        super().__init__(alias, params)
+        if self.options.get("RECORDS") is False:
+            self.supports_get_result = False
+
     def enqueue(self, task: Task, args: Any, kwargs: Any) -> TaskResult:
-        """Add a task to the outbox, in the current transaction. Outside one, it commits at once."""
+        """Add a task to the outbox and the records, in the current transaction. Outside one, it commits at once."""
         self.validate_task(task)
         try:
             check_path(task.module_path)
@@ -57,9 +78,9 @@ class Backend(BaseTaskBackend):
             raise InvalidTask(f"No worker would run it, because {error}.") from None
         refuse_other_transaction()
         chosen, queues = read_settings(), read_queues(self.alias)
-        delay = _find_delay(task, queues)
+        db, mailbox = connections[chosen.database], queues.mailbox_by_name[task.queue_name]
         with _refusing_arguments():
-            result = TaskResult(
+            result = Result(
                 task=task,
                 id=uuid.uuid4().hex,
                 status=TaskResultStatus.READY,
@@ -73,18 +94,33 @@ class Backend(BaseTaskBackend):
                 errors=[],
                 worker_ids=[],
             )
-            options = OutboxOptions(content_type="application/json", delay=delay, priority=choose_priority(task))
-            insert = prepare_insert(queues.mailbox_by_name[task.queue_name], encode_call(result), options)
+            call = build_call(result)
+            body = encode_call(call)
+            prepare_row(call, mailbox, body, 0)
         # Any exception in this block marks the caller's transaction for a rollback, so all checks come before it.
-        with transaction.atomic(chosen.database, savepoint=False):
-            run_insert(connections[chosen.database], insert)
+        with transaction.atomic(db.alias, savepoint=False):
+            delay = _records.choose_delay(db, mailbox, find_wait(call), queues.ttl)
+            if queues.has_records:
+                body = name_database(body, _records.add_record(db, call, mailbox, delay))
+            run_insert(db, prepare_row(call, mailbox, body, delay))
         task_enqueued.send(type(self), task_result=result)
         return result
+
+    def get_result(self, result_id: str) -> TaskResult:
+        """Return what the task's record says. That has no arguments."""
+        queues = read_queues(self.alias)
+        if not queues.has_records:
+            raise NotImplementedError("This backend has no results, because its option RECORDS is False.")
+        return build_result(queues, find_record(queues, result_id))
 
     def check(self, **kwargs: Any) -> list[Any]:
         if apps.is_installed("sealmq.django"):  # The application checks the rest.
             return []
         return [checks.Error("SealMQ's task backend needs 'sealmq.django' in INSTALLED_APPS", id="sealmq.E005")]
+
+
+class _NotJSON(InvalidTask, TypeError, ValueError):
+    """Django's own backends raise one of the last two for such an argument."""
 
 
 @contextmanager
@@ -97,14 +133,4 @@ def _refusing_arguments() -> Iterator[None]:
     except RecursionError:
         raise InvalidTask(f"An argument is nested more than {MAX_DEPTH} levels deep.") from None
     except (TypeError, ValueError) as error:
-        raise InvalidTask(f"An argument is not JSON: {error}") from None
-
-
-def _find_delay(task: Task, queues: Queues) -> float | None:
-    seconds: float = task.run_after.timestamp() - time.time() if task.run_after else 0
-    if seconds > queues.ttl.total_seconds() * _MAX_DELAY_SHARE:
-        raise InvalidTask(
-            f"run_after is more than {queues.ttl * _MAX_DELAY_SHARE} ahead, which is three quarters of the mailbox's "
-            "TTL. Raise both the mailbox's ttl and the backend's option TTL."
-        )
-    return seconds if seconds > 0 else None
+        raise _NotJSON(f"An argument is not JSON: {error}") from None

@@ -37,9 +37,10 @@ class OutboxOptions(TypedDict, total=False):
 
 
 COLUMNS = "destination, body, order_key, content_type, priority, headers, delay, ttl"
-_INSERT = f"""INSERT INTO {{schema}}.outbox ({COLUMNS})
-VALUES (?::text, ?::bytea, ?::text, ?::text, ?::text, ?::text::jsonb,
-    ?::bigint * interval '1 microsecond', ?::bigint * interval '1 microsecond')"""
+_VALUES = """?::text, ?::bytea, ?::text, ?::text, ?::text, ?::text::jsonb,
+    ?::bigint * interval '1 microsecond', ?::bigint * interval '1 microsecond'"""
+_INSERT = f"INSERT INTO {{schema}}.outbox ({COLUMNS})\nVALUES ({_VALUES})"
+_INSERT_TASK = f"INSERT INTO {{schema}}.outbox ({COLUMNS}, task)\nVALUES ({_VALUES}, ?::text::uuid)"
 
 NO_COPY_HINT = "Use psycopg 3"
 
@@ -85,6 +86,11 @@ def prepare_insert(destination: str, body: Body, options: OutboxOptions) -> Stat
     headers = _hide_text("headers", _encode_headers(options.get("headers")))
     values = (_check_destination(destination), _encode_body(body), order_key, content_type, priority, headers)
     return Statement(_INSERT, quote_schema(options.get("schema")), (*values, delay, ttl))
+
+
+def add_task(insert: Statement, task: str) -> Statement:
+    """Return the statement with the column task, which is 32 hexadecimal digits. Tables of version 1 lack that."""
+    return Statement(_INSERT_TASK, insert.schema, (*insert.values, task))
 
 
 def run_insert(db: object, insert: Statement) -> None:

@@ -24,18 +24,20 @@ def copy_row(cursor: Any, insert: Statement) -> None:
     if extensions.get_wait_callback() is not None:
         raise make_config_error("psycopg2 sends with COPY, which it refuses with green threads", NO_COPY_HINT)
     data = _encode_row(insert.values, extensions.encodings[cursor.connection.encoding])
-    statement = f"COPY {insert.schema}.outbox ({COLUMNS}) FROM STDIN (FORMAT binary)"
+    columns = COLUMNS if len(insert.values) == len(COLUMNS.split()) else f"{COLUMNS}, task"
+    statement = f"COPY {insert.schema}.outbox ({columns}) FROM STDIN (FORMAT binary)"
     cursor.copy_expert(statement, io.BytesIO(data), size=len(data))
 
 
 def _encode_row(values: tuple[Any, ...], encoding: str) -> bytes:
-    destination, body, order_key, content_type, priority, headers, delay, ttl = values
+    destination, body, order_key, content_type, priority, headers, delay, ttl, *task = values
     fields = [
         _encode_text(destination, encoding),
         body,
         *(_encode_text(text, encoding) for text in (order_key, content_type, priority)),
         None if headers is None else _JSONB_VERSION + headers.encode("ascii"),
         *(None if microseconds is None else struct.pack("!qii", microseconds, 0, 0) for microseconds in (delay, ttl)),
+        *map(bytes.fromhex, task),
     ]
     parts = (struct.pack("!i", -1) if field is None else struct.pack("!i", len(field)) + field for field in fields)
     return b"".join([_SIGNATURE, struct.pack("!iih", 0, 0, len(fields)), *parts, struct.pack("!h", -1)])

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -167,6 +168,10 @@ func describeOffer(s *outbox.Status) string {
 		describeTarget(s.Offered), describeTarget(s.Target))
 	if s.Offered.Service != s.Target.Service {
 		text += "Two services that share a database need an outbox each, with its own --schema. "
+	}
+	if manage, isDjango := strings.CutSuffix(os.Getenv(wrapperVariable), "sealmq_outbox"); isDjango {
+		text += "To accept the change and send only Django's unfinished tasks again, run: " + manage +
+			"sealmq_resend\nThe rest is for a project without tasks. "
 	}
 	if s.Target.HasClusterOf(s.Offered) {
 		text += "Accepting the change repeats no kept row"

@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-import logging
 from argparse import ArgumentParser
 from contextlib import ExitStack, nullcontext
 from functools import partial
 from threading import Event
 from typing import Any
 
-from django.conf import settings
 from django.core.management.base import BaseCommand, CommandError
 
 import sealmq
+from sealmq.django._chores import running_chores
+from sealmq.django._frames import ensure_log_handler
 from sealmq.django._job_connections import JobConnections
 from sealmq.django._relay import running_relay
 from sealmq.django._reloader import reloading_on_change
@@ -32,9 +32,7 @@ class Command(BaseCommand):
         parser.add_argument("--reload", action="store_true", help="start again when code changes, for development")
 
     def handle(self, *args: Any, **options: Any) -> None:
-        log = logging.getLogger("sealmq")
-        if settings.DEBUG and not log.hasHandlers():  # Otherwise the log leaves out the texts of exceptions.
-            log.addHandler(logging.StreamHandler())
+        ensure_log_handler()
         try:
             with reloading_on_change() if options["reload"] else nullcontext() as stop:
                 self._run_worker(options, stop)
@@ -55,6 +53,7 @@ class Command(BaseCommand):
             for source in sources:
                 prepare_mailbox(mq, source)
             helpers.enter_context(databases.serving())
+            helpers.enter_context(running_chores(mq, sources, options["grace"]))
             if not options["no_relay"]:
                 helpers.enter_context(running_relay())
             self.stdout.write(f"working on {', '.join(source.mailbox for source in sources)}")
