@@ -263,9 +263,6 @@ test-django-versions: build django-tools ## the same with Django 5.2 and psycopg
 	PATH="$$PATH:$(DJANGO_ENV)/bin:$(REDIS_ENV)/bin" $(TEST) -count=1 -v ./test/django -select '$(RUN)' \
 	  -python '$(CURDIR)/bin/django-oldest/bin/python,$(CURDIR)/bin/django-newest/bin/python'
 
-bench-python: python-package $(JS_CLIENT) ## the Python package beside boto3 and the Node.js client, in about ten minutes; AGAINST= a Python with another version
-	'$(VENV)/bin/python' client/python/bench/compare.py $(if $(AGAINST),--against '$(AGAINST)')
-
 conformance: python-package $(JS_CLIENT) ## one suite against the Go, Node.js and Python clients and the sidecar; DRIVER= adds a client; RUN= for some cases
 	$(GO) run ./client/conformance $(if $(RUN),-run '$(RUN)',$(if $(DRIVER),,-table docs/reference/clients.md $(if $(UPDATE),-update))) \
 	  'node client/typescript/test/driver.js' 'bin/venv/bin/python client/python/tests/driver.py' $(if $(DRIVER),'$(DRIVER)')
@@ -453,6 +450,17 @@ bench-calls: build ## the part with the calls of services, and no-broker
 	$(MEASURE)/calls.json --peers nats-r3-default --workloads calls $(PEERS)
 	$(MEASURE)/no-broker.json --peers no-broker --workloads send $(PEERS)
 
+INTERFACES_ENV = $(call prefix,interfaces,bench/interfaces/requirements.txt)
+INTERFACES_VENV = $(CURDIR)/bin/interfaces-venv
+bench-interfaces: build python-tools $(JS_CLIENT) bench/interfaces/node_modules/.package-lock.json ## each interface beside its peer; needs Node.js, Python, micromamba and PostgreSQL; PEERS='--interfaces python --workloads jobs --sizes 1024' for one row; AGAINST= a Python with another build of the package
+	@$(call pip,$(INTERFACES_ENV),bench/interfaces/requirements.txt)
+	@$(call conda,$(REDIS_ENV),test/django/packages.txt)
+	$(call venv,$(PACKAGE_ENV),$(INTERFACES_VENV))
+	echo '$(INTERFACES_ENV)'/lib/python3.*/site-packages >"$$(echo '$(INTERFACES_VENV)'/lib/python3.*/site-packages)/peers.pth"
+	ln -sf '$(REDIS_ENV)/bin/redis-server' '$(INTERFACES_VENV)/bin'
+	$(WORKSPACE) $(GO) build -o bin/ ./bench/peers
+	bin/peers interfaces $(if $(AGAINST),--against '$(AGAINST)') $(PEERS)
+
 bench-figures: ## copy the results of those parts to bench/results, and write their charts and tables
 	cp $(RESULTS)/*.json bench/results
 	cd bench/peers && $(GO) run . plot --out ../results ../results/peers.json
@@ -515,5 +523,5 @@ fuzz: ## every fuzz target for ten seconds on one CPU; FUZZTIME= for another tim
 	  xargs -n 2 -P "$$(getconf _NPROCESSORS_ONLN)" sh -c \
 	  '$(GO) test -vet=off -run "^$$" -fuzz "^$$1$$" -fuzztime $(FUZZTIME) -parallel 1 "$$0" || { echo "$$1 has failed" >&2; exit 1; }'
 
-.PHONY: help ci release-check lint lint-tools lint-js-tools lint-shell lint-python lint-js lint-go rekeys test-repo build packages test-packages vulns demo test test-race test-full test-tools test-outbox test-postgres test-pipeline pipeline-tools test-js python-tools python-package test-python test-guides test-pip test-frameworks django-tools test-django test-django-versions bench-python conformance lies lies-planted interop interop-python test-celery test-java docs chart test-deploy browser check promises claims bench bench-peers bench-topics bench-readme $(PUBLISHED) bench-figures generate prove prove-sample sim sim-years sim-exact sim-planted stores vault soak fuzz
+.PHONY: help ci release-check lint lint-tools lint-js-tools lint-shell lint-python lint-js lint-go rekeys test-repo build packages test-packages vulns demo test test-race test-full test-tools test-outbox test-postgres test-pipeline pipeline-tools test-js python-tools python-package test-python test-guides test-pip test-frameworks django-tools test-django test-django-versions bench-interfaces conformance lies lies-planted interop interop-python test-celery test-java docs chart test-deploy browser check promises claims bench bench-peers bench-topics bench-readme $(PUBLISHED) bench-figures generate prove prove-sample sim sim-years sim-exact sim-planted stores vault soak fuzz
 .DEFAULT_GOAL := help

@@ -140,8 +140,13 @@ func newReport(workload string, o Options) *Report {
 			IDs:     ids,
 			WarmupS: o.Warmup.Seconds(), DurationS: o.Duration.Seconds(), Runs: o.Runs, Seed: o.Seed,
 		},
-		Machine: Machine{CPU: cpuName(), Cores: runtime.NumCPU(), OS: runtime.GOOS},
+		Machine: DescribeMachine(),
 	}
+}
+
+// DescribeMachine returns this machine, without its limits.
+func DescribeMachine() Machine {
+	return Machine{CPU: cpuName(), Cores: runtime.NumCPU(), OS: runtime.GOOS}
 }
 
 // summarize fills the figures over all runs.

@@ -64,18 +64,6 @@ func rowOf(t *testing.T, rows []VersusRow, peer, workload string) VersusRow {
 	return r
 }
 
-func ratioOf(r VersusRow) string {
-	digits := 1
-	if r.RatioMin < 0.1 {
-		digits = 2
-	}
-	ratio := r.medianRound().Ratio
-	if ratio < 2 { // Near 1, a rounded ratio could hide which side is better.
-		return fmt.Sprintf("%.2f x (%.2f to %.2f)", ratio, r.RatioMin, r.RatioMax)
-	}
-	return fmt.Sprintf("%.1f x (%.*f to %.1f)", ratio, digits, r.RatioMin, r.RatioMax)
-}
-
 // readmeFigures returns the ratios for the best-known peers. A cell is empty if its load did not run on that peer.
 func readmeFigures(t *testing.T) string {
 	var b strings.Builder
@@ -96,15 +84,6 @@ func readmeFigures(t *testing.T) string {
 	}
 	fmt.Fprintf(&b, "\nThe disk syncs in %.0f µs. SealMQ has %s.\n", latency.Machine.FdatasyncP50US, rates.Setup)
 	return b.String()
-}
-
-func writeCells(b *strings.Builder, cells ...string) {
-	fmt.Fprintf(b, "| %s |\n", strings.Join(cells, " | "))
-}
-
-func writeHeader(b *strings.Builder, titles ...string) {
-	writeCells(b, titles...)
-	b.WriteString(strings.Repeat("|---", len(titles)) + "|\n")
 }
 
 // ratiosByRound lists the ratios in the order in which the rounds ran.
@@ -151,10 +130,14 @@ func originFigures(t *testing.T) string {
 	var b strings.Builder
 	var rows []VersusRow
 	writeHeader(&b, "Result", "Command", "Commit", "Machine", "The disk syncs in", "Pinned to CPUs")
-	for _, set := range [][2]string{
+	sets := [][2]string{
 		{"peers", "throughput"}, {"latency", "latency"}, {"cloud", "cloud"}, {"keys", "keys"}, {"groups", "groups"},
 		{"jobs", "jobs"}, {"calls", "calls"}, {"no-broker", "calls"},
-	} {
+	}
+	for _, name := range listInterfaceResults() {
+		sets = append(sets, [2]string{name, "interfaces"})
+	}
+	for _, set := range sets {
 		v, pinned := result(t, set[0]), "Both sides"
 		if v.Unpinned {
 			pinned = "Nothing"
@@ -257,6 +240,39 @@ func jobFigures(t *testing.T) string {
 	return b.String()
 }
 
+// listInterfaceResults returns the names of the results of make bench-interfaces that results/ has.
+func listInterfaceResults() []string {
+	names := []string{"interfaces-node", "interfaces-python", "interfaces-django", "interfaces-go"}
+	return slices.DeleteFunc(names, func(name string) bool {
+		_, err := os.Stat(filepath.Join("results", name+".json"))
+		return os.IsNotExist(err)
+	})
+}
+
+// interfaceFigures returns the tables of all interfaces, and says how long they were measured.
+func interfaceFigures(t *testing.T) string {
+	var rows []VersusRow
+	for _, name := range listInterfaceResults() {
+		rows = append(rows, result(t, name).Rows...)
+	}
+	if len(rows) == 0 {
+		return ""
+	}
+	formatRange := func(get func(VersusRow) float64) string {
+		var all []float64
+		for _, r := range rows {
+			all = append(all, get(r))
+		}
+		if _, least, most := Spread(all); least < most {
+			return fmt.Sprintf("%g to %g", least, most)
+		}
+		return fmt.Sprint(all[0])
+	}
+	return fmt.Sprintf("%s\nEach cell has %s alternating rounds of about %s s, or of 64 MiB.\n", FormatInterfaces(rows),
+		formatRange(func(r VersusRow) float64 { return float64(r.Rounds) }),
+		formatRange(func(r VersusRow) float64 { return r.DurationS }))
+}
+
 // oneGroup is the peer that is SealMQ with one mail group.
 const oneGroup = "sealmq-one-group"
 
@@ -316,7 +332,7 @@ func TestFigures(t *testing.T) {
 	writeFigures(t, "../README.md", readmeFigures(t))
 	writeFigures(t, "../docs/operating/deploy.md", deployFigures(t))
 	writeFigures(t, "../docs/concepts/performance.md", rateFigures(t), latencyFigures(t), cloudFigures(t),
-		keyFigures(t), callFigures(t), jobFigures(t), originFigures(t), groupFigures(t))
+		keyFigures(t), callFigures(t), jobFigures(t), interfaceFigures(t), originFigures(t), groupFigures(t))
 }
 
 // writeFigures checks that a document has the texts in its places for figures. With -update it writes them there.

@@ -27,6 +27,8 @@ type Versus struct {
 
 // VersusRow is one load on SealMQ and on one peer. A ratio above 1 means that SealMQ was better.
 type VersusRow struct {
+	// Interface is how SealMQ was used. Without it, that was the Go client.
+	Interface    string  `json:"interface,omitempty"`
 	Workload     string  `json:"workload"` // in microseconds if it ends in _p50 or _p99, otherwise per second
 	Size         int     `json:"size"`
 	Mailboxes    int     `json:"mailboxes"`
@@ -279,4 +281,25 @@ func thousands(v float64) string {
 		digits = digits[:i] + "," + digits[i:]
 	}
 	return digits
+}
+
+func ratioOf(r VersusRow) string {
+	digits := 1
+	if r.RatioMin < 0.1 {
+		digits = 2
+	}
+	ratio := r.medianRound().Ratio
+	if ratio < 2 { // Near 1, a rounded ratio could hide which side is better.
+		return fmt.Sprintf("%.2f x (%.2f to %.2f)", ratio, r.RatioMin, r.RatioMax)
+	}
+	return fmt.Sprintf("%.1f x (%.*f to %.1f)", ratio, digits, r.RatioMin, r.RatioMax)
+}
+
+func writeCells(b *strings.Builder, cells ...string) {
+	fmt.Fprintf(b, "| %s |\n", strings.Join(cells, " | "))
+}
+
+func writeHeader(b *strings.Builder, titles ...string) {
+	writeCells(b, titles...)
+	b.WriteString(strings.Repeat("|---", len(titles)) + "|\n")
 }

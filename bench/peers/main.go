@@ -2,6 +2,7 @@
 //
 //	peers compare [flags]             alternates between SealMQ and its peers; writes a BenchCompare and a table
 //	peers run PEER WORKLOADS [flags]  runs workloads (e2e,latency,send) on a peer or on sealmq; writes BenchRuns
+//	peers interfaces [flags]          times each interface beside its peer; writes BenchCompares and tables
 //	peers plot [flags] FILES          draws charts of BenchRun documents, or of one BenchCompare
 //
 // The peer no-broker is not a broker. It does only the minimum work that SealMQ's guarantees require, which shows what
@@ -120,12 +121,15 @@ func forgetSealMQVariables() {
 	}
 }
 
-var errUsage = errors.New("specify a command: compare [flags], run PEER WORKLOADS [flags], or plot [flags] FILES")
+var errUsage = errors.New(
+	"specify a command: compare [flags], run PEER WORKLOADS [flags], interfaces [flags], or plot [flags] FILES")
 
 func run(ctx context.Context, args []string) error {
 	switch {
 	case len(args) > 0 && args[0] == "compare":
 		return compare(ctx, args[1:])
+	case len(args) > 0 && args[0] == "interfaces":
+		return compareInterfaces(ctx, args[1:])
 	case len(args) > 0 && args[0] == "node":
 		return runNode(args[1:])
 	case len(args) > 0 && args[0] == "delay":

@@ -17,6 +17,10 @@ func startRedis(ctx context.Context, s *servers) (bench.Target, error) {
 	if err != nil {
 		return nil, err
 	}
+	return launchRedis(ctx, s, binary)
+}
+
+func launchRedis(ctx context.Context, s *servers, binary string) (*redisTarget, error) {
 	ports, err := freePorts(1)
 	if err != nil {
 		return nil, err

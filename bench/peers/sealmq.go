@@ -172,6 +172,11 @@ func (c *sealmqCluster) startSidecar(ctx context.Context, name, sends string) (b
 	if _, err := c.addService(ctx, name, "", sends); err != nil {
 		return bench.Sidecar{}, err
 	}
+	return c.launchSidecar(ctx, name)
+}
+
+// launchSidecar starts a sidecar for a service that exists.
+func (c *sealmqCluster) launchSidecar(ctx context.Context, name string) (bench.Sidecar, error) {
 	ports, err := freePorts(1)
 	if err != nil {
 		return bench.Sidecar{}, err

@@ -45,14 +45,21 @@ type server struct {
 
 // start starts a program and writes its output to a file. env is added to the environment of this process.
 func (s *servers) start(name string, env []string, program string, args ...string) error {
+	return s.startCommand(name, env, exec.Command(program, args...))
+}
+
+// startCommand is [servers.start] for a command that may have its own standard input and output.
+func (s *servers) startCommand(name string, env []string, c *exec.Cmd) error {
 	log := filepath.Join(s.dir, name+".log")
 	f, err := os.Create(log)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	c := exec.Command(program, args...)
-	c.Dir, c.Stdout, c.Stderr, c.Env = s.dir, f, f, append(os.Environ(), env...)
+	c.Dir, c.Stderr, c.Env = s.dir, f, append(os.Environ(), env...)
+	if c.Stdout == nil {
+		c.Stdout = f
+	}
 	c.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	p := &server{name: name, command: c, log: log, done: make(chan struct{})}
 	started := make(chan error)

@@ -1,0 +1,1 @@
+"""A Django project with one task, for the queue that $BENCH_SYSTEM names."""
