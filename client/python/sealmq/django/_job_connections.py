@@ -100,7 +100,7 @@ class JobConnections:
         if "Database" not in vars(db):
             from ._reuse import Driver
 
-            db.Database = Driver(self._sessions_by_alias[db.alias])
+            db.Database = Driver(self._sessions_by_alias[db.alias], db.timezone_name)
         return db.Database
 
     def _prepare_connection(self, connection: Any, **_: object) -> None:

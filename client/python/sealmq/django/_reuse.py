@@ -50,6 +50,8 @@ _HAS_LASTING_CODE = f"""SELECT EXISTS (
 ) OR EXISTS (SELECT FROM pg_event_trigger WHERE evtevent = 'login')""".encode()
 
 _ROLE_SETTINGS = "SELECT array_agg(settings)::text FROM pg_db_role_setting AS settings"
+_SET_TIME_ZONE = "CASE WHEN current_setting('TimeZone') <> $1 THEN set_config('TimeZone', $1, false) END"
+"""Django would do the same next, with a request of its own."""
 _DRIVER_OPTIONS = ("context", "cursor_factory", "prepare_threshold")
 _OTHER_OPTIONS = {"autocommit", "row_factory"}
 
@@ -65,18 +67,19 @@ class _Session:
     """Whether it differs from a new session for good."""
     socket: Socket | None = None
 
-    def ask_server(self, query: bytes) -> list[bytes | None] | None:
+    def ask_server(self, query: bytes, *values: bytes | None) -> list[bytes | None] | None:
         """Return the first row, or None after an error."""
         with suppress(psycopg.Error):
-            result = self.connection.pgconn.exec_(query)
+            result = self.connection.pgconn.exec_params(query, values)
             if result.status in (ExecStatus.COMMAND_OK, ExecStatus.TUPLES_OK):
                 return [result.get_value(0, column) for column in range(result.nfields)]
         return None
 
-    def begin_use(self) -> bool:
+    def begin_use(self, time_zone: bytes | None) -> bool:
         """Report whether the session works, is direct, and has the settings that a new one would get."""
         pid = self.connection.pgconn.backend_pid
-        row = self.ask_server(f"SELECT pg_backend_pid(), ({_ROLE_SETTINGS}), ({format_client_check(pid)})".encode())
+        query = f"SELECT pg_backend_pid(), ({_ROLE_SETTINGS}), ({format_client_check(pid)}), {_SET_TIME_ZONE}"
+        row = self.ask_server(query.encode(), time_zone)
         if not row or row[0] != str(pid).encode():
             return False
         if not self.idle_since:
@@ -111,13 +114,13 @@ class Sessions:
         self._lock = threading.Lock()
         self._idle: list[_Session] = []
 
-    def take_session(self, parameters: dict[str, Any]) -> _Session | None:
+    def take_session(self, parameters: dict[str, Any], time_zone: bytes | None) -> _Session | None:
         while True:
             with self._lock:
                 if not self._idle:
                     return None
                 session = self._idle.pop()
-            if session.parameters == parameters and session.begin_use():
+            if session.parameters == parameters and session.begin_use(time_zone):
                 return session
             session.connection.close()
 
@@ -137,8 +140,9 @@ class Sessions:
 class Driver:
     """Stands in for the module psycopg in one DatabaseWrapper."""
 
-    def __init__(self, sessions: Sessions) -> None:
+    def __init__(self, sessions: Sessions, time_zone: str | None) -> None:
         self._sessions = sessions
+        self._time_zone = time_zone.encode() if time_zone else None
         self._current: _Session | None = None
 
     def __getattr__(self, name: str) -> Any:
@@ -151,12 +155,12 @@ class Driver:
         if arguments or not is_plain or not options.keys() >= {*_DRIVER_OPTIONS} or options.keys() & _OTHER_OPTIONS:
             return psycopg.connect(*arguments, **options)
         parameters = {name: value for name, value in options.items() if name not in _DRIVER_OPTIONS}
-        if session := self._sessions.take_session(parameters):
+        if session := self._sessions.take_session(parameters, self._time_zone):
             session.connection._adapters = AdaptersMap(options["context"].adapters)
             session.connection.prepare_threshold = options["prepare_threshold"]
         else:
             session = _Session(psycopg.connect(**options), parameters)
-            if not session.begin_use():
+            if not session.begin_use(self._time_zone):
                 return session.connection
         session.connection.cursor_factory = _watch_cursors(options["cursor_factory"])
         session.connection._sealmq_session = weakref.ref(session)
