@@ -1,5 +1,6 @@
 """Tests what the worker's process does beside its jobs, and the projects in which it must find them."""
 
+import importlib.util
 import json
 import signal
 
@@ -75,6 +76,30 @@ SEALMQ['HANDLERS'] = {'shop.counts': 'shop.counters.count'}
     project.add("shop/tests.py", "class Tests(TransactionTestCase):\n    def test(self): beget_once.enqueue('a')")
     project.add("shop/tests.py", "    def test_note(self): note.enqueue('a'); assert Note.objects.count() == 1")
     assert "Ran 2 tests" in project.manage("test shop.tests")
+
+
+MIGRATION = """
+from django.db import migrations
+from shop.tasks import note
+class Migration(migrations.Migration):
+    dependencies = [("shop", "0001_initial"), ("sealmq", "0003_records")]
+    operations = [migrations.RunPython(lambda *_: note.enqueue("migrated"))]
+"""
+
+
+@needs_tasks
+@pytest.mark.skipif(importlib.util.find_spec("psycopg2") is not None, reason="only psycopg 3 has pools")
+def test_a_task_of_a_migration_gets_the_pool_beside_slow_tasks(project, mq):
+    project.install("DATABASES['default']['OPTIONS'] = {'pool': {'min_size': 1}}")
+    project.add("shop/tasks.py", "@task\ndef rest(): os.write(1, b'resting\\n'); time.sleep(600)")
+    project.add("shop/migrations/0002_note.py", MIGRATION)
+    project.manage("migrate")
+    worker = project.start_worker("--no-relay")
+    for _ in range(3):
+        send_call(mq, "shop.tasks.rest")
+        assert worker.read() == "resting"
+    project.start_relay()
+    eventually(lambda: project.list_notes() == ["migrated"])
 
 
 SALES = """
