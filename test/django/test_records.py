@@ -144,21 +144,29 @@ def test_the_status_names_each_trouble(project, mq):
 
 
 def test_a_time_limit_is_an_error_and_an_interruption_is_no_attempt(project, mq):
+    def end_attempt(flags, end=None):
+        """Return the record of a new task. Its worker has one second to write that, so the callers try again."""
+        mq.purge_mailbox(BOX)
+        project.database.execute("DELETE FROM sealmq_task")
+        enqueue(project, "wait_for_file.enqueue()")
+        worker = project.start_worker(f"--no-relay {flags}")
+        if end:
+            eventually(lambda: project.list_states() == ["running"])
+            worker.send_signal(end)
+        worker.wait(PATIENCE)
+        return project.database.execute("SELECT attempts, errors FROM sealmq_task").fetchone()
+
     mq.ensure_mailbox(BOX, failures=1)
     (project.directory / "hold").touch()
-    [waiting] = enqueue(project, "wait_for_file.enqueue()")
-    worker = project.start_worker("--grace 0.1")
-    eventually(project.list_notes)
-    worker.send_signal(signal.SIGTERM)
-    worker.wait(PATIENCE)
-    assert project.start_worker("--time-limit 1 --grace 1").wait(PATIENCE) == 1
-    assert project.list_notes() == ["attempt 1", "attempt 1"]
-    project.start_worker()
+    project.start_relay()
+    eventually(lambda: end_attempt("--grace 0.1", signal.SIGTERM) == (0, []))
+    eventually(lambda: "in wait_for_file" in str(end_attempt("--time-limit 2 --grace 1")))
+    project.start_worker("--no-relay")
     eventually(lambda: project.list_states() == ["dead"])
     project.execute(f"""{IMPORTS}
-result = backend.get_result({waiting!r})
+result = backend.get_result({project.ask("SELECT id FROM sealmq_task").hex!r})
 assert [error.exception_class for error in result.errors] == [errors.TimeLimitExceeded, errors.DeadLetter]
-assert "in wait_for_file" in result.errors[0].traceback and result.attempts == 1
+assert result.attempts == 1
 """)
 
 

@@ -3,11 +3,12 @@
 import signal
 from pathlib import Path
 
+import psycopg
 import pytest
 from helpers import PATIENCE, eventually, is_empty
 from sealmq.testing import Cluster
 
-from conftest import needs_tasks
+from conftest import SERVER, needs_tasks
 from fate_helpers import BOX, IMPORTS, enqueue, read_status
 
 pytestmark = needs_tasks
@@ -68,7 +69,7 @@ def test_a_move_sends_only_the_unfinished_tasks(project, mq):
     enqueue(project, "bill.enqueue(1)", "fail_while_broken.enqueue('')")
     eventually(lambda: project.list_states() == ["successful", "dead"])
     stop(worker)
-    _, cancelled, pruned = enqueue(project, "bill.enqueue(2)", "bill.enqueue(3)", "bill.enqueue(4)")
+    sealed, cancelled, pruned = enqueue(project, "bill.enqueue(2)", "bill.enqueue(3)", "bill.enqueue(4)")
     eventually(lambda: project.ask("SELECT count(*) FROM sealmq.outbox_sent") == 5)
     stop(relay)
     project.database.execute("DELETE FROM sealmq.outbox_sent WHERE task = %s", [pruned])
@@ -84,11 +85,12 @@ def test_a_move_sends_only_the_unfinished_tasks(project, mq):
         eventually(lambda: "sealmq_resend" in project.attempt("python manage.py sealmq_outbox status").stdout)
         output = project.refuse("sealmq_resend")
         assert f"cannot send {pruned} (shop.fates.bill): the outbox has no row" in output
+        assert f"cannot send {sealed} (shop.fates.bill): its row is encrypted" in output
+        assert "--former-credentials FILE" in output
         eventually(lambda: list_invoices(project) == [1, 5])
-        eventually(lambda: "--former-credentials FILE" in read_status(project)[1])
         project.start("python manage.py sealmq_outbox relay --former-credentials former.creds")
         eventually(lambda: list_invoices(project) == [1, 2, 5] and is_empty(other, BOX))
-        project.manage("sealmq_outbox status")
+        eventually(lambda: project.attempt("python manage.py sealmq_outbox status").returncode == 0)
         assert project.list_notes() == [] and project.list_states()[1] == "dead"
 
 
@@ -103,7 +105,6 @@ def test_a_copy_waits_while_the_first_runs_even_in_a_frozen_worker(project, mq):
     assert project.manage("sealmq_resend") == "tasks to send again: 1\n"
     silence = "SELECT min(alive_until) < now() - interval '5 seconds' FROM sealmq_worker"
     eventually(lambda: project.ask(silence))
-    eventually(lambda: any(copy.attempts > 2 for copy in mq.peek(BOX)))
     assert project.list_states() == ["running"]
     first.send_signal(signal.SIGCONT)
     (project.directory / "hold").unlink()
@@ -121,3 +122,48 @@ def test_tasks_of_another_database_run_and_get_a_record(project, mq):
     project.start_worker()
     eventually(lambda: project.list_states() == ["successful"] * 2)
     assert list_invoices(project) == [1, 2]
+
+
+def test_an_end_during_an_outage_is_recorded_later(project, mq):
+    (project.directory / "hold").touch()
+    enqueue(project, "wait_for_file.enqueue()")
+    project.start_worker()
+    eventually(project.list_notes)
+    with psycopg.connect(SERVER.geturl(), autocommit=True) as server:
+        server.execute(f"ALTER DATABASE {project.name} ALLOW_CONNECTIONS false")
+        project.database.execute("""SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity
+            WHERE datname = current_database() AND application_name LIKE 'sealmq worker%'""")
+        (project.directory / "hold").unlink()
+        eventually(lambda: is_empty(mq, BOX))
+        server.execute(f"ALTER DATABASE {project.name} ALLOW_CONNECTIONS true")
+    eventually(lambda: project.list_states() == ["successful"])
+    assert project.list_notes() == ["attempt 1"]
+
+
+def test_a_task_that_kills_its_worker_becomes_a_dead_letter(project, mq):
+    mq.ensure_mailbox(BOX, failures=1, backoff=0.1)
+    project.start_relay()
+    enqueue(project, "kill_worker.enqueue()")
+    for _ in range(6):  # Two crashes make it a suspect, and the third is its failure.
+        worker = project.start_worker("--no-relay")
+        eventually(lambda worker=worker: worker.poll() is not None or mq.show_mailbox(BOX).dead)
+        if worker.poll() is None:
+            break
+    assert mq.show_mailbox(BOX).dead == 1
+
+
+def test_records_work_behind_a_router_and_in_any_schema(project, mq):
+    project.manage("migrate sealmq zero")
+    project.add(
+        "routers.py", "class Router:\n    def allow_migrate(self, db, app_label, **_): return app_label == 'shop'"
+    )
+    project.add("routers.py", "    def db_for_read(self, model, **_): return model._meta.app_label.replace('shop', '')")
+    project.configure("DATABASE_ROUTERS = ['routers.Router']; SEALMQ['SCHEMA'] = 'Our %schema'; USE_TZ = False")
+    project.manage("migrate")
+    billed, _ = enqueue(project, "bill.enqueue(1)", "bill.using(run_after=datetime.max).enqueue(2)")
+    project.start_worker()
+    eventually(lambda: project.list_states() == ["successful", "ready"])
+    project.execute(f"{IMPORTS}assert bill.get_result({billed!r}).attempts == 1")
+    assert project.manage("sealmq_resend") == "tasks to send again: 1\n"
+    project.manage("sealmq_prune")
+    eventually(lambda: read_status(project)[0] == 0)

@@ -46,6 +46,11 @@ def wait_for_file(context: TaskContext) -> None:
         time.sleep(0.05)
 
 
+@task
+def kill_worker() -> None:
+    os._exit(1)
+
+
 @receiver(signals.task_started)
 def report_transaction(task_result: TaskResult, **_: object) -> None:
     if task_result.task.name == "bill" and connection.in_atomic_block:

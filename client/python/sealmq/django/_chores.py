@@ -39,7 +39,7 @@ def running_chores(mq: Client, sources: Sequence[Source], grace: float) -> Itera
     presence.grace = grace
     stop, queues_by_mailbox = threading.Event(), map_queues()
     mailboxes = [source.mailbox for source in sources]
-    heart = _Chore("record its presence", partial(presence.keep_up, mailboxes), 0.2, stop)
+    heart = _Chore("record its presence", partial(presence.keep_up, mailboxes), 0.1, stop)
     visits = [
         _Chore(f"visit {source.mailbox}", Visitor(mq, source.mailbox, source.senders).visit_if_due, 2.5, stop)
         for source in sources

@@ -30,8 +30,8 @@ _SHORTEST_HOP = 30
 """This is half the lowest TTL that a mailbox can have."""
 
 IS_WORKER_HEARD = "EXISTS (SELECT FROM sealmq_worker WHERE id = {worker} AND alive_until > clock_timestamp())"
-IS_WORKER_ALIVE = f"""({IS_WORKER_HEARD}
-    OR EXISTS (SELECT FROM pg_stat_activity WHERE application_name = 'sealmq worker ' || {{worker}}))"""
+_HAS_SESSION = "EXISTS (SELECT FROM pg_stat_activity WHERE application_name = 'sealmq worker ' || {worker})"
+IS_WORKER_ALIVE = f"({IS_WORKER_HEARD} OR {_HAS_SESSION})"
 """A worker lives while it has its session, and for a while after each sign of life. `_presence` gives both."""
 
 IS_ABANDONED = f"""(state = 'running' AND last_attempted_at < clock_timestamp() - interval '10 seconds'
@@ -161,6 +161,15 @@ def start_attempt(db: Any, record_id: str, worker: str) -> Attempt | None:
     for number, workers, failures, first_at, began_at, _ in run_sql(db, _START, id=record_id, worker=worker):
         return Attempt(number, json.loads(workers), json.loads(failures), first_at, began_at)
     return None
+
+
+def has_lost_workers_twice(db: Any, record_id: str) -> bool:
+    """Report whether the task's last attempt has lost its worker, and the running one seems to have too."""
+    find = f"""SELECT 1 FROM sealmq_task WHERE id = %(id)s::uuid AND state = 'running'
+        AND errors -> -1 ->> 'exception_class_path' = %(kind)s
+        AND NOT {_HAS_SESSION.format(worker="(sealmq_task.worker_ids ->> -1)")}"""
+    kind = describe_fate(errors.WorkerLost)["exception_class_path"]
+    return bool(run_sql(db, find, id=record_id, kind=kind))
 
 
 def note_copy(db: Any, record_id: str) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
@@ -39,6 +40,7 @@ from .tasks import Backend
 _log = logging.getLogger("sealmq")
 
 _BUSY_SECONDS = 3
+_SUSPECT_SECONDS = 0.5
 _LONGEST_POSTPONEMENT = 20
 """A task that is early by at most so many seconds waits in its mailbox. That is less than the shortest hop."""
 
@@ -85,9 +87,14 @@ class TaskRunner:
                 if attempt is None and not _is_unfinished(db, call, message):
                     return
                 attempt = attempt or _records.start_attempt(db, record_id, presence.id)
-            if attempt is None:  # Another worker runs it, or an open transaction is cancelling it.
+                is_suspect = attempt is None and _records.has_lost_workers_twice(db, record_id)
+            if attempt:
+                _Run(self._queues, self._name, call, claim, record_id, attempt).perform(message)
+            elif is_suspect:  # A postponement would tell the cluster that a poison message has done no harm.
+                time.sleep(_SUSPECT_SECONDS)
+                message.nack(release=True)
+            else:  # Another worker runs it, or an open transaction is cancelling it.
                 raise NotNow(_BUSY_SECONDS)
-            _Run(self._queues, self._name, call, claim, record_id, attempt).perform(message)
 
 
 @contextmanager

@@ -8,6 +8,7 @@ from typing import Any
 from django.contrib import admin, messages
 from django.db import connections
 from django.utils.html import format_html_join
+from django.utils.safestring import mark_safe
 
 from . import _records
 from ._settings import map_queues, read_settings
@@ -28,7 +29,7 @@ class _MailboxFilter(admin.SimpleListFilter):
 
 
 class TaskAdmin(admin.ModelAdmin):
-    list_display = ("show_id", "path", "state", "mailbox", "attempts", "show_last_error", "enqueued_at", "changed_at")
+    list_display = ("show_id", "path", "state", "mailbox", "attempts", "show_last_error", "changed_at")
     list_filter = ("state", _MailboxFilter)
     search_fields = ("path",)
     search_help_text = "An id, or a part of a task's name"
@@ -74,7 +75,8 @@ class TaskAdmin(admin.ModelAdmin):
 
     @admin.display(description="errors, newest first")
     def show_errors(self, record: TaskRecord) -> Any:
-        return format_html_join("", "<pre>{}</pre>", ([error["traceback"]] for error in reversed(record.errors))) or "-"
+        tracebacks = ([error["traceback"]] for error in reversed(record.errors))
+        return format_html_join(mark_safe("<hr>"), "<pre>{}</pre>", tracebacks) or "-"
 
     @admin.action(description="Retry selected tasks", permissions=["retry"])
     def retry_tasks(self, request: Any, queryset: Any) -> None:

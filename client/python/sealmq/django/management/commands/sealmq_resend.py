@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections import Counter
 from typing import Any
 
@@ -15,6 +16,8 @@ from sealmq.django._settings import map_queues, read_settings
 from sealmq.django._sql import explain_failure, run_sql
 
 _EXIT_UNFINISHED = 9
+_RELAY_SECONDS = 30
+"""A relay that has just started may have to wait for the lease of a dead one."""
 
 _LIST_UNFINISHED = """SELECT replace(id::text, '-', ''), path FROM sealmq_task
 WHERE state IN ('ready', 'running', 'lost') AND mailbox = ANY (%(mailboxes)s::text[]) ORDER BY enqueued_at"""
@@ -40,17 +43,17 @@ class Command(BaseCommand):
         mailboxes = [mailbox for mailbox, queues in map_queues().items() if queues.has_records]
         if not mailboxes:
             raise CommandError("TASKS names no backend of SealMQ that keeps records")
-        status = run_outbox_command("status")
-        is_moved = any(finding["code"] == "other_cluster" for finding in status["findings"])
-        if is_moved:
+        status = _await_relay()
+        if _is_moved(status):
             self._accept_move()
+            status = _await_relay()  # Only a relay that has begun tells which rows it can decrypt.
         try:
             outcomes = self._resend_tasks(mailboxes, has_held_rows=bool(status["held"]))
         except Error as error:
             raise CommandError(f"the database cannot be used: {explain_failure(error)}") from error
         self.stdout.write(f"tasks to send again: {outcomes['waiting']}")
         hints = self._list_hints(outcomes)
-        if not status["relay"] and not is_moved and outcomes["waiting"]:
+        if not status["relay"]:
             hints.append(
                 "No relay is running, so the tasks wait. Start the worker, and if its cluster or its service is new, "
                 "run this command again."
@@ -86,7 +89,22 @@ class Command(BaseCommand):
             )
         if outcomes["unreadable"]:
             hints.append(
-                f"Tasks that wait for the former service's key: {outcomes['unreadable']}. Until they are sent, run: "
+                f"Tasks that wait for the former service's key: {outcomes['unreadable']}. Run the following until they "
+                "are sent. If you have a separate relay, add the flag to that instead:\n  "
                 f"{name_command('sealmq_outbox')} relay --former-credentials FILE"
             )
         return hints
+
+
+def _await_relay() -> dict[str, Any]:
+    """Return the outbox's status once a relay works or has refused its cluster, or when the time is up."""
+    deadline = time.monotonic() + _RELAY_SECONDS
+    while True:
+        status = run_outbox_command("status")
+        if status["relay"] or _is_moved(status) or time.monotonic() > deadline:
+            return status
+        time.sleep(0.5)
+
+
+def _is_moved(status: dict[str, Any]) -> bool:
+    return any(finding["code"] == "other_cluster" for finding in status["findings"])
