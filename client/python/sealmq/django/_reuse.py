@@ -32,6 +32,7 @@ from ._time_limits import format_client_check
 
 _MAX_IDLE_SECONDS = 2.0
 _MAX_AGE_SECONDS = 30.0
+_RESET_SECONDS = 1.0
 
 _LASTING = (
     r"""(?<![a-z_])(?:(?:re)?set\s+(?:local\s+|session\s+)?"?[a-z0-9_]+"?\s*[.]|set_config"?\s*[(](?!\s*'[a-z_]+')"""
@@ -63,6 +64,7 @@ class _Session:
     role_settings: bytes | None = None
     opened_at: float = field(default_factory=time.monotonic)
     idle_since: float = 0.0
+    uses: int = 0
     is_marked: bool = False
     """Whether it differs from a new session for good."""
     socket: Socket | None = None
@@ -71,7 +73,7 @@ class _Session:
         """Return the first row, or None after an error."""
         with suppress(psycopg.Error):
             result = self.connection.pgconn.exec_params(query, values)
-            if result.status in (ExecStatus.COMMAND_OK, ExecStatus.TUPLES_OK):
+            if result.status == ExecStatus.TUPLES_OK:
                 return [result.get_value(0, column) for column in range(result.nfields)]
         return None
 
@@ -82,12 +84,13 @@ class _Session:
         row = self.ask_server(query.encode(), time_zone)
         if not row or row[0] != str(pid).encode():
             return False
-        if not self.idle_since:
+        self.uses += 1
+        if self.uses == 1:
             self.role_settings = row[1]
         return row[1] == self.role_settings
 
     def end_use(self) -> bool:
-        """Take the session from its job and reset it, and report whether it may be kept."""
+        """Take the session from its job and begin its reset, and report whether it may be kept."""
         used = self.connection
         if self.is_marked or time.monotonic() - self.opened_at > _MAX_AGE_SECONDS or not used.lock.acquire(False):
             return False
@@ -99,11 +102,25 @@ class _Session:
             used.pgconn = FinishedPGconn()  # Whoever has kept a cursor finds it closed.
         finally:
             used.lock.release()
-        is_clean = self.ask_server(b"DISCARD ALL") is not None and not self.connection.pgconn.notifies()
-        if is_clean and (self.idle_since or self.ask_server(_HAS_LASTING_CODE) == [b"f"]):
-            self.idle_since = time.monotonic()
-            return True
-        self.connection.close()
+        try:
+            self.connection.pgconn.send_query(b"DISCARD ALL")  # Nobody waits for it, as with a close.
+        except psycopg.Error:
+            self.connection.close()
+            return False
+        self.idle_since = time.monotonic()
+        return True
+
+    def await_reset(self) -> bool:
+        """Report whether the reset of `end_use` has succeeded."""
+        pgconn, statuses = self.connection.pgconn, []
+        with suppress(psycopg.Error):
+            while self.socket and (not pgconn.is_busy() or self.socket.await_input(_RESET_SECONDS)):
+                if pgconn.is_busy():
+                    pgconn.consume_input()
+                elif result := pgconn.get_result():
+                    statuses.append(result.status)
+                else:
+                    return statuses == [ExecStatus.COMMAND_OK] and not pgconn.notifies()
         return False
 
 
@@ -113,6 +130,7 @@ class Sessions:
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._idle: list[_Session] = []
+        self._refused_until = 0.0
 
     def take_session(self, parameters: dict[str, Any], time_zone: bytes | None) -> _Session | None:
         while True:
@@ -120,9 +138,20 @@ class Sessions:
                 if not self._idle:
                     return None
                 session = self._idle.pop()
-            if session.parameters == parameters and session.begin_use(time_zone):
+            is_ready = session.parameters == parameters and session.await_reset()
+            if is_ready and self._check_code(session) and session.begin_use(time_zone):
                 return session
             session.connection.close()
+
+    def _check_code(self, session: _Session) -> bool:
+        """Read the database's functions before a session's first reuse. That is slow, so a refusal lasts a while."""
+        if time.monotonic() < self._refused_until:
+            return False
+        if session.uses > 1 or (answer := session.ask_server(_HAS_LASTING_CODE)) == [b"f"]:
+            return True
+        if answer:
+            self._refused_until = time.monotonic() + _MAX_AGE_SECONDS
+        return False
 
     def keep_session(self, session: _Session) -> None:
         with self._lock:

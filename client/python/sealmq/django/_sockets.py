@@ -30,11 +30,15 @@ class Socket:
 
     def is_quiet(self) -> bool:
         """Report whether it is open and has nothing to read. A server says why it ends an idle connection."""
+        return not self.await_input(0)
+
+    def await_input(self, seconds: float) -> bool:
+        """Report whether it has something to read by then, or is closed."""
         if (number := self.fileno()) < 0:
-            return False
+            return True
         poller = select.poll()
         poller.register(number, select.POLLIN)
-        return not poller.poll(0)
+        return bool(poller.poll(seconds * 1000))
 
     def shut_down(self) -> None:
         """End the connection for both sides, even while another thread waits for it."""
