@@ -463,7 +463,7 @@ bench-interfaces: build python-tools $(JS_CLIENT) bench/interfaces/node_modules/
 
 bench-figures: ## copy the results of those parts to bench/results, and write their charts and tables
 	cp $(RESULTS)/*.json bench/results
-	cd bench/peers && $(GO) run . plot --out ../results ../results/peers.json
+	cd bench/peers && $(WORKSPACE) $(GO) run . plot --out ../results ../results/peers.json
 	$(GO) test ./bench -run Figures -update
 
 generate: ## write the code and the reference pages that follow from settings, limits, messages and commands

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -70,6 +71,7 @@ func (st *stage) prepareDriver(ctx context.Context, name string) (env []string, 
 	env = []string{
 		"BENCH_SYSTEM=" + strings.TrimSuffix(name, otherBuild), "BENCH_QUEUE=" + stageService + "." + makeLabel(name),
 		"SEALMQ_CONTEXT=" + filepath.Join(st.dir, stageService+".creds"), "PYTHONPATH=" + st.drivers,
+		"TMPDIR=" + st.dir, // A process that is killed leaves its temporary files behind.
 	}
 	if name != "bullmq" && name != "dramatiq" && name != "celery" {
 		return env, "", nil
@@ -180,6 +182,7 @@ func (st *stage) startDriver(ctx context.Context, name, server string, env []str
 	read := func(ctx context.Context, answer any) error {
 		defer context.AfterFunc(ctx, func() { out.Close() })()
 		if err := answers.Decode(answer); err != nil {
+			err = cmp.Or(context.Cause(ctx), err)
 			return fmt.Errorf("the driver has not answered: %w%s", err, st.quoteLogs(makeLabel(name)+"-"))
 		}
 		return nil
