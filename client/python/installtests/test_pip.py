@@ -63,5 +63,5 @@ def test_install(tmp_path, age, source):
 
     if source == "wheel":
         run(pip, "install", "pytest")  # It comes last, because its dependencies could hide one that the package lacks.
-        tests = ["tests/test_cut_streams.py", "tests/test_calls.py"]
+        tests = ["tests/test_transport.py", "tests/test_calls.py"]
         run(python, "-I", "-B", "-m", "pytest", "-q", "-p", "no:cacheprovider", *tests, cwd=PACKAGE)

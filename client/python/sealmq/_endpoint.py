@@ -4,17 +4,19 @@ from __future__ import annotations
 
 import ipaddress
 import os
+import re
 import secrets
 import ssl
 from dataclasses import dataclass, field
 from typing import Any
-from urllib.parse import urlsplit
+from urllib.parse import SplitResult, urlsplit
 
 from ._calls import Call, add_query
 from ._child import Child
-from ._errors import SealMQError, UnavailableError, make_config_error
+from ._errors import SealMQError, UnavailableError, make_closed_error, make_config_error
 from ._options import ConnectOptions, check_names, to_seconds
 from ._program import find_program
+from ._version import __version__
 
 _CREDENTIALS = "SEALMQ_CREDENTIALS"
 _CONTEXT = "SEALMQ_CONTEXT"
@@ -25,8 +27,10 @@ _TOKEN = "SEALMQ_SIDECAR_TOKEN"
 REPEAT_AFTER = 0.2
 """The pause before a request is repeated. A sidecar that is dying may accept a connection for a moment."""
 
-REUSE_WITHIN = 2.0
+_REUSE_CHILD_WITHIN = 2.0
 """For how long an idle connection to the child is used again. After five seconds, it may be closed to make room."""
+_REUSE_WITHIN = 15.0
+"""The same for a sidecar at a URL. A request must not cross the closing of its connection by the sidecar or a proxy."""
 
 _ANSWER_MARGIN = 1.0
 """How long the sidecar has for its answer after a call's own timeout."""
@@ -35,8 +39,23 @@ _MIN_OWN_TIMEOUT, _MAX_OWN_TIMEOUT = 1.0, 600.0
 """Every route that takes a timeout accepts this range."""
 _DEFAULT_MEMORY = "1GiB"
 """It is only a limit. The sidecar's own default allows five streams, and a few handlers would take them all."""
+_USER_AGENT = f"sealmq-python/{__version__}"
+_HOST = re.compile(r"[!-~]+")
 _BROKEN = "the connection to the sidecar broke"
 _CHILD_OPTIONS = ("credentials", "identity", "memory", "outage_timeout", "program", "runtime_dir")
+
+
+@dataclass(frozen=True)
+class Address:
+    """The parts of a sidecar's URL."""
+
+    host: str
+    port: int
+    authority: str
+    """The value of the header Host."""
+    tls_name: str | None = None
+    """The name that the certificate must have. It is None without TLS."""
+    ca_file: str | None = None
 
 
 @dataclass(frozen=True)
@@ -46,8 +65,7 @@ class Endpoint:
     token: str = field(repr=False)
     timeout: float
     child: Child | None = None
-    url: str = "http://sealmq"
-    ca_file: str | None = None
+    address: Address = Address("sealmq", 80, "sealmq")
     passes_timeout: bool = False
     """Whether sends must name the client's timeout, because the caller has given one that the sidecar does not know."""
 
@@ -57,7 +75,12 @@ class Endpoint:
         return add_query(call.path, {"timeout": min(max(self.timeout, _MIN_OWN_TIMEOUT), _MAX_OWN_TIMEOUT)})
 
     def build_headers(self, call: Call[Any]) -> dict[str, str]:
-        return {**call.headers, "Authorization": f"Bearer {self.token}"}
+        host = self.address.authority
+        return {"Host": host, "User-Agent": _USER_AGENT, **call.headers, "Authorization": f"Bearer {self.token}"}
+
+    def limit_reuse(self) -> float:
+        """Return for how long an idle connection is used again."""
+        return _REUSE_CHILD_WITHIN if self.child else _REUSE_WITHIN
 
     def limit_answer(self, call: Call[Any]) -> float | None:
         """Return how long to wait for a sidecar that is silent.
@@ -149,6 +172,7 @@ def _check_remote(url: str, timeout: float, options: ConnectOptions) -> Endpoint
     try:
         parts = urlsplit(url)
         is_plain = parts.path in ("", "/") and not (parts.query or parts.username or parts.port == 0)
+        is_plain = is_plain and bool(_HOST.fullmatch(_encode_host(parts)))
     except ValueError:
         is_plain = False
     if not is_plain or parts.scheme not in ("http", "https") or not parts.hostname:
@@ -166,7 +190,20 @@ def _check_remote(url: str, timeout: float, options: ConnectOptions) -> Endpoint
     if not lines or not (lines[0].isascii() and lines[0].isprintable()):
         raise make_config_error("the token of the sidecar is missing or damaged", f"Pass token, or set ${_TOKEN}")
     has_timeout = options.get("timeout") is not None
-    return Endpoint(lines[0], timeout, None, url.rstrip("/"), os.fspath(ca_file) if ca_file else None, has_timeout)
+    return Endpoint(lines[0], timeout, None, _make_address(parts, os.fspath(ca_file) if ca_file else None), has_timeout)
+
+
+def _encode_host(parts: SplitResult) -> str:
+    return (parts.hostname or "").encode("idna").decode()
+
+
+def _make_address(parts: SplitResult, ca_file: str | None) -> Address:
+    host = _encode_host(parts)
+    name = host.removesuffix(".")  # The dot is only for the resolver.
+    authority = (f"[{name}]" if ":" in name else name) + (f":{parts.port}" if parts.port else "")
+    if parts.scheme == "http":
+        return Address(host, parts.port or 80, authority)
+    return Address(host, parts.port or 443, authority, name, ca_file)
 
 
 def _check_authorities(path: str) -> None:
@@ -186,17 +223,20 @@ def _is_loopback(host: str) -> bool:
         return host == "localhost"
 
 
-def explain_unreachable(cause: object) -> SealMQError:
+def explain_unreachable(error: OSError) -> SealMQError:
     """Return the error of a request that has not reached the sidecar."""
+    cause = error.strerror or str(error) or ("timed out" if isinstance(error, TimeoutError) else "it has hung up")
     return UnavailableError(
         "unreachable", f"cannot connect to the sidecar: {cause}", "Check that it runs, and its URL", retryable=True
     )
 
 
-def explain_broken(call: Call[Any], timed_out: bool = False) -> SealMQError:
+def explain_broken(call: Call[Any], error: OSError, is_client_closed: bool = False) -> SealMQError:
     """Return the error of a request that has got no complete answer."""
+    if is_client_closed:
+        return keep_doubt(call, make_closed_error())
     code, detail = "unreachable", _BROKEN
-    if timed_out:
+    if isinstance(error, TimeoutError):
         code, detail = "timeout", "the sidecar has not answered"
     if call.harmless:
         return UnavailableError(code, detail, "Repeat the call", retryable=True)

@@ -34,7 +34,7 @@ class Upload:
             )
         self.source: Any = source
         self.failure: Exception | None = None
-        """What the source has raised. The HTTP library would report it as a broken connection."""
+        """What the source has raised. The transport would report it as a broken connection."""
         self.length: int | None = None
         self.has_begun = False
         """Whether a read has begun. A generator is used up even if its first step is interrupted."""
@@ -91,7 +91,7 @@ class Upload:
                 raise make_argument_error("the file has shrunk while it was sent")
         except Exception as error:
             self.failure = error
-            # urllib3 would take a BrokenPipeError for its own, and wait for an answer.
+            # The connection would take a BrokenPipeError for its own, and wait for an answer.
             raise RuntimeError("the source of the body has failed") from error
 
     def _read_file(self) -> object:

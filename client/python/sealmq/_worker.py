@@ -17,11 +17,9 @@ from collections.abc import Callable, Sequence
 from contextlib import nullcontext, suppress
 from typing import Protocol
 
-from urllib3 import HTTPResponse
-from urllib3.exceptions import HTTPError
-
 from . import _calls, _jobs
 from ._clock import read_clock
+from ._connection import Connection
 from ._errors import SealMQError
 from ._forks import keep_from_forks
 from ._message import Message
@@ -45,10 +43,9 @@ class StopEvent(Protocol):
 class _Stream:
     """One connection on which the sidecar sends jobs."""
 
-    def __init__(self, answer: HTTPResponse) -> None:
-        assert answer.connection and answer.connection.sock
-        self.answer = answer
-        self.socket: socket.socket = answer.connection.sock
+    def __init__(self, connection: Connection) -> None:
+        self.connection = connection
+        self.socket = connection.socket
         self.socket.settimeout(None)
         keep_from_forks(self.socket)
         self.worker_id = ""
@@ -203,9 +200,7 @@ class Worker:
 
     def _follow_stream(self) -> None:
         """Report the results of a new stream until it ends."""
-        answer = self._transport.open_answer(self._plan.start)
-        assert isinstance(answer, HTTPResponse)
-        stream = _Stream(answer)
+        stream = _Stream(self._transport.open_answer(self._plan.start))
         self._streams = [earlier for earlier in self._streams if earlier.running] + [stream]
         _start_thread("sealmq-reader", lambda: self._read_events(stream))
         try:
@@ -272,16 +267,16 @@ class Worker:
         splitter = _jobs.LineSplitter()
         stream.error = _jobs.make_lost_error()
         try:
-            for chunk in stream.answer.stream(None):
+            while chunk := stream.connection.read_part():
                 for event in splitter.feed(chunk):
                     self._follow_event(stream, event)
-        except HTTPError, OSError, ValueError:
+        except OSError, ValueError:
             pass
         finally:
             for message in list(stream.running.values()):
                 message._cancelled = True
             stream.has_ended = True
-            stream.answer.close()
+            stream.connection.close()
             self._results.put(None)
 
     def _follow_event(self, stream: _Stream, event: Document) -> None:

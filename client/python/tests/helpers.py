@@ -1,10 +1,12 @@
 import asyncio
 import contextlib
 import inspect
+import json
 import os
 import queue
 import shutil
 import signal
+import socket
 import subprocess
 import sys
 import tempfile
@@ -14,8 +16,10 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import sealmq.aio
+from sealmq._program import find_program
 
 PATIENCE = 60
+TOKEN = "t" * 40
 
 loop = asyncio.new_event_loop()
 loop.set_default_executor(ThreadPoolExecutor(64))
@@ -147,6 +151,32 @@ def kill_sidecar(directory):
     (pid,) = find_sidecars(directory)
     os.kill(pid, signal.SIGKILL)
     eventually(lambda: pid not in find_sidecars(directory))
+
+
+def start_sidecar(billing_file, address, *flags):
+    command = [find_program(None), "--context", billing_file, "-o", "json", "sidecar", "--listen", address]
+    command += ["--grace=0s", *flags]
+    sidecar = subprocess.Popen(command, env={"SEALMQ_SIDECAR_TOKEN": TOKEN}, stdout=subprocess.PIPE)
+    with sidecar.stdout:
+        return sidecar, json.loads(sidecar.stdout.readline())["url"]
+
+
+@contextlib.contextmanager
+def serving(serve):
+    """Call a function in a thread for each connection to a URL."""
+
+    def serve_and_close(connection):
+        with connection, contextlib.suppress(OSError):
+            serve(connection)
+
+    def accept_all():
+        with contextlib.suppress(OSError):
+            while True:
+                threading.Thread(target=serve_and_close, args=(listener.accept()[0],), daemon=True).start()
+
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        threading.Thread(target=accept_all, daemon=True).start()
+        yield f"http://127.0.0.1:{listener.getsockname()[1]}"
 
 
 class Program(subprocess.Popen):

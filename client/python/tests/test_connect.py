@@ -2,7 +2,6 @@
 
 import asyncio
 import base64
-import contextlib
 import gc
 import io
 import json
@@ -14,19 +13,17 @@ import socket
 import subprocess
 import sys
 import sysconfig
-import threading
 import time
 from pathlib import Path
 
 import pytest
-from helpers import PATIENCE, Program, eventually, find_sidecars, is_empty, working
+from helpers import PATIENCE, TOKEN, Program, eventually, find_sidecars, is_empty, serving, start_sidecar, working
 
 import sealmq
 import sealmq.aio
 from sealmq import _program
 
 REPOSITORY = Path(__file__).parents[3]
-TOKEN = "t" * 40
 
 
 def refuse(connect, phrase, *args, **options):
@@ -125,13 +122,6 @@ def test_a_blocked_event_loop_is_no_outage(billing_file, box):
         asyncio.run(main())
 
 
-def start_sidecar(billing_file, address):
-    command = [_program.find_program(None), "--context", billing_file, "-o", "json", "sidecar", "--listen", address]
-    sidecar = subprocess.Popen([*command, "--grace=0s"], env={"SEALMQ_SIDECAR_TOKEN": TOKEN}, stdout=subprocess.PIPE)
-    with sidecar.stdout:
-        return sidecar, json.loads(sidecar.stdout.readline())["url"]
-
-
 def test_a_running_sidecar(connect, billing_file, box, monkeypatch):
     sidecar, url = start_sidecar(billing_file, "127.0.0.1:0")
     monkeypatch.setenv("SEALMQ_SIDECAR_URL", url)
@@ -154,24 +144,6 @@ def test_a_running_sidecar(connect, billing_file, box, monkeypatch):
     finally:
         sidecar.kill()
         sidecar.wait()
-
-
-@contextlib.contextmanager
-def serving(serve):
-    """Call a function in a thread for each connection to a URL."""
-
-    def serve_and_close(connection):
-        with connection, contextlib.suppress(OSError):
-            serve(connection)
-
-    def accept_all():
-        with contextlib.suppress(OSError):
-            while True:
-                threading.Thread(target=serve_and_close, args=(listener.accept()[0],), daemon=True).start()
-
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        threading.Thread(target=accept_all, daemon=True).start()
-        yield f"http://127.0.0.1:{listener.getsockname()[1]}"
 
 
 def relay_until_silent(front, url, seconds):
@@ -279,7 +251,7 @@ def test_a_send_that_waits_behind_others_fails_in_an_outage(monkeypatch):
         async with sealmq.aio.connect(url=url, token=TOKEN, timeout=0.1) as mq:
             await asyncio.gather(mq.send("first", b""), mq.send("second", b""))
 
-    monkeypatch.setattr(sealmq.aio._transport, "_CALLS_AT_ONCE", 1)
+    monkeypatch.setattr(sealmq.aio._pool, "_CALLS_AT_ONCE", 1)
     with socket.create_server(("127.0.0.1", 0)) as silent, pytest.raises(sealmq.UnavailableError) as caught:
         asyncio.run(main(f"http://127.0.0.1:{silent.getsockname()[1]}"))
     assert (caught.value.outcome, caught.value.retryable) == ("definite", True)

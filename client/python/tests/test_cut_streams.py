@@ -1,8 +1,4 @@
-"""A stream that is cut off never becomes a message.
-
-That depends on how the HTTP libraries end a chunked body, so make test-pip repeats this file with their oldest and
-newest versions.
-"""
+"""A stream that is cut off never becomes a message."""
 
 import asyncio
 import io
@@ -100,7 +96,7 @@ class BrokenFile(io.RawIOBase):
         return next(self.parts)
 
 
-# The libraries treat an error of the connection in their own way, even if the body has raised it.
+# An error of the source must not pass for one of the connection.
 @pytest.mark.parametrize("kind", [ValueError, OSError, ConnectionResetError, BrokenPipeError, TimeoutError])
 @pytest.mark.parametrize("make_body", [break_iterator, BrokenFile])
 def test_a_source_that_raises_stores_no_half(shop, owner, box, make_body, kind):

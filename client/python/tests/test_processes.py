@@ -1,15 +1,16 @@
 """Programs that crash, fork and get signals. After each test, the fixture checks that no child is left."""
 
+import contextlib
 import os
 import signal
 import socket
 import stat
 import subprocess
 from concurrent.futures import ThreadPoolExecutor, wait
+from http.client import HTTPConnection
 from pathlib import Path
 
 import pytest
-import urllib3
 from helpers import PATIENCE, eventually, find_sidecars, freeze, is_empty, kill_sidecar
 
 import sealmq
@@ -277,10 +278,13 @@ def listener():
 
 
 def call_server(listener, times):
-    url = f"http://127.0.0.1:{listener.getsockname()[1]}/"
+    def post(_):
+        with contextlib.closing(HTTPConnection(*listener.getsockname(), timeout=PATIENCE)) as connection:
+            connection.request("POST", "/")
+            return connection.getresponse().status
+
     with ThreadPoolExecutor(4) as pool:
-        answers = pool.map(lambda _: urllib3.request("POST", url, timeout=PATIENCE, retries=False), range(times))
-        assert [answer.status for answer in answers] == [200] * times
+        assert list(pool.map(post, range(times))) == [200] * times
 
 
 def test_gunicorn_with_preload(programs, owner, box, listener):

@@ -163,7 +163,7 @@ def test_a_burst_leaves_few_connections_and_none_is_used_after_a_pause(billing_f
         assert [call.result() for call in receiving] == [[]] * 200
         eventually(lambda: len(list_sockets()) < 100)
         before = list_sockets()
-        monkeypatch.setattr(sealmq._transport, "REUSE_WITHIN", 0)
+        monkeypatch.setattr(sealmq._pool, "read_clock", lambda real=sealmq._pool.read_clock: real() + 2)
         mq.send(box, b"")
         assert list_sockets() - before
 

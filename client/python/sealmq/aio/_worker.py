@@ -11,11 +11,8 @@ import inspect
 import json
 import logging
 import math
-import socket
 from collections.abc import Awaitable, Sequence
 from contextlib import nullcontext, suppress
-
-import aiohttp
 
 from .. import _calls, _jobs
 from .._clock import read_clock
@@ -27,6 +24,7 @@ from .._scopes import CacheScope, FlaskScope, Hook
 from .._sentry import SentryScope
 from .._signals import stopping_at_signals
 from .._tracing import Tracer
+from ._connection import Connection
 from ._message import Message
 from ._shield import shield_from_anyio
 from ._transport import Transport
@@ -40,8 +38,8 @@ _EXIT_SECONDS = 10.0
 class _Stream:
     """One connection on which the sidecar sends jobs."""
 
-    def __init__(self, answer: aiohttp.ClientResponse) -> None:
-        self.answer = answer
+    def __init__(self, connection: Connection) -> None:
+        self.connection = connection
         self.worker_id = ""
         self.pulse = _jobs.Pulse()
         self.running: dict[str, Message] = {}
@@ -51,10 +49,7 @@ class _Stream:
         self._has_timer = False
         self.missed_heartbeats = 0
         self.watchdog: asyncio.TimerHandle | None = None
-        transport = answer.connection and answer.connection.transport
-        self._socket = transport and _SocketNumber(transport.get_extra_info("socket"))
-        if self._socket:
-            keep_from_forks(self._socket)
+        keep_from_forks(connection)
 
     async def await_news(self) -> None:
         """Wait for news, or until a heartbeat is due."""
@@ -70,20 +65,10 @@ class _Stream:
     def watch_heartbeats(self) -> None:
         """Close the stream once it has fallen silent. A blocked event loop counts as one missed heartbeat at most."""
         if self.missed_heartbeats >= _jobs.MAX_MISSED_HEARTBEATS:
-            self.answer.close()
+            self.connection.close()
             return
         self.missed_heartbeats += 1
         self.watchdog = asyncio.get_running_loop().call_later(_jobs.HEARTBEAT_EVERY, self.watch_heartbeats)
-
-
-class _SocketNumber:
-    """Stands for the socket of a transport, which allows no weak reference."""
-
-    def __init__(self, wrapped: socket.socket) -> None:
-        self._wrapped = wrapped
-
-    def fileno(self) -> int:
-        return self._wrapped.fileno()
 
 
 async def run_workers(workers: Sequence[Worker], stop: asyncio.Event | None, owner: Owner | None) -> None:
@@ -216,7 +201,7 @@ class Worker:
         self._start_task(self._report_results(stream))
         splitter = _jobs.LineSplitter()
         try:
-            async for chunk in stream.answer.content.iter_any():
+            while chunk := await stream.connection.read_part():
                 stream.missed_heartbeats = 0
                 for event in splitter.feed(chunk):
                     if event["kind"] == "WorkerEnded":
@@ -226,12 +211,12 @@ class Worker:
                         await self._send_heartbeat(stream)
                         stream.has_news.set()
                     self._follow_event(stream, event)
-        except aiohttp.ClientError, json.JSONDecodeError:
+        except OSError, json.JSONDecodeError:
             pass
         finally:
             stream.has_ended = True
             stream.has_news.set()
-            stream.answer.close()
+            stream.connection.close()
             if stream.watchdog:
                 stream.watchdog.cancel()
             for message in stream.running.values():
@@ -288,7 +273,7 @@ class Worker:
                     await self._send_heartbeat(stream)
             except SealMQError as error:
                 if not stream.pulse.outlasts(error):
-                    stream.answer.close()
+                    stream.connection.close()
                 await self._settle_orphans(results)
 
     async def _send_heartbeat(self, stream: _Stream) -> None:
@@ -297,7 +282,7 @@ class Worker:
             await self._transport.perform(_jobs.send_heartbeat(stream.worker_id))
         except SealMQError as error:
             if not stream.pulse.outlasts_heartbeat(error):
-                stream.answer.close()
+                stream.connection.close()
 
     async def _settle_orphans(self, results: list[Document]) -> None:
         """Acknowledge the jobs that have succeeded after their stream ended. The leases of the others expire."""
