@@ -54,6 +54,7 @@ func (r *reader) openSession(ctx context.Context, s *acceptedSession, birth [16]
 // key record.
 func (r *reader) predatesReplacement(key *keystore.Key) bool {
 	isKey := func(e envelope.EpochPublic) bool { return e.ID() == key.ID() }
-	return key.Public().NotBefore.Before(r.c.opts.certificate.IdentityReplacedAt()) &&
+	notBefore, _ := key.Period()
+	return notBefore.Before(r.c.opts.certificate.IdentityReplacedAt()) &&
 		(r.known.Record == nil || !slices.ContainsFunc(r.known.Record.Epochs, isKey))
 }

@@ -7,7 +7,9 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
+	"weak"
 
 	"github.com/sealmq/sealmq/internal/codec"
 )
@@ -93,9 +95,13 @@ func checkEpochFields(number, from, until uint32) error {
 // sender may use the epoch for [MaxSessionLifetime] after the next epoch has begun. The message may then be delayed and
 // retained for as long as the mailbox allows.
 type EpochKey struct {
-	public EpochPublic
+	public EpochPublic // without the key
 	id     [8]byte
-	key    hidden[hpke.PrivateKey]
+	seed   hidden[[seedBytes]byte]
+
+	// The key pair takes 10 KB, and only a new session needs it. So it lasts only until the next garbage collection.
+	mu   sync.Mutex
+	pair weak.Pointer[hidden[hpke.PrivateKey]]
 }
 
 // GenerateEpochKey generates a random key for the epoch with the given number and period. number must not be 0.
@@ -118,19 +124,43 @@ func newEpochKey(number, from, until uint32, seed []byte) (*EpochKey, error) {
 	if err := checkEpochFields(number, from, until); err != nil {
 		return nil, err
 	}
-	key, err := hpke.MLKEM768X25519().NewPrivateKey(seed)
-	if err != nil {
-		return nil, err
-	}
-	k := &EpochKey{key: hide(key), public: EpochPublic{
+	k := &EpochKey{seed: hide([seedBytes]byte(seed)), public: EpochPublic{
 		Number:    number,
 		Suite:     SuiteXWing,
 		NotBefore: fromMinutes(from),
 		NotAfter:  fromMinutes(until),
-		Key:       key.PublicKey().Bytes(),
 	}}
-	k.id = k.public.ID()
+	if _, err := k.deriveKeyPair(); err != nil {
+		return nil, err
+	}
+	k.id = k.Public().ID()
 	return k, nil
+}
+
+// deriveKeyPair returns the key pair of the seed.
+func (k *EpochKey) deriveKeyPair() (hpke.PrivateKey, error) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if pair := k.pair.Value(); pair != nil {
+		return (*pair)(), nil
+	}
+	seed := k.seed()
+	defer clear(seed[:])
+	pair, err := hpke.MLKEM768X25519().NewPrivateKey(seed[:])
+	if err != nil {
+		return nil, err
+	}
+	k.pair = weak.Make(new(hide(pair)))
+	return pair, nil
+}
+
+// key is deriveKeyPair for a key that newEpochKey has returned, and so has derived once.
+func (k *EpochKey) key() hpke.PrivateKey {
+	pair, err := k.deriveKeyPair()
+	if err != nil {
+		panic("envelope: cannot derive an epoch key again: " + err.Error())
+	}
+	return pair
 }
 
 // ParseEpochKey parses the result of [EpochKey.Marshal].
@@ -161,16 +191,14 @@ func ParseEpochKey(b []byte) (*EpochKey, error) {
 
 // Marshal returns the private key, unencrypted. Anyone who has these bytes can open every message of the epoch.
 func (k *EpochKey) Marshal() []byte {
-	seed, err := k.key().Bytes()
-	if err != nil {
-		panic("envelope: cannot get the seed of an epoch key: " + err.Error())
-	}
+	seed := k.seed()
+	defer clear(seed[:])
 	b := appendPrivateKeyHeader(nil, epochVersion, epochPurpose)
 	b = codec.AppendU32(b, k.public.Number)
 	b = append(b, k.public.Suite)
 	b = codec.AppendU32(b, toMinutes(k.public.NotBefore))
 	b = codec.AppendU32(b, toMinutes(k.public.NotAfter))
-	b = append(b, seed...)
+	b = append(b, seed[:]...)
 	return appendPrivateDigest(b, labelEpochFile)
 }
 
@@ -180,10 +208,15 @@ func (k *EpochKey) ID() [8]byte { return k.id }
 // Number returns the number of the epoch.
 func (k *EpochKey) Number() uint32 { return k.public.Number }
 
-// Public returns the public part for a key record.
+// Period returns the times between which senders use the epoch.
+func (k *EpochKey) Period() (notBefore, notAfter time.Time) {
+	return k.public.NotBefore, k.public.NotAfter
+}
+
+// Public returns the public part for a key record. It may have to derive the key pair; see [EpochKey.Period].
 func (k *EpochKey) Public() EpochPublic {
 	p := k.public
-	p.Key = bytes.Clone(p.Key)
+	p.Key = k.key().PublicKey().Bytes()
 	return p
 }
 

@@ -30,11 +30,9 @@ func deriveOwnerKey(label string, exports exporter, epoch *EpochKey, sessionID [
 		return nil, fmt.Errorf("exporting a key: %w", err)
 	}
 	defer clear(secret)
-	seed, err := epoch.key().Bytes() // this is the key's own memory, and must not be cleared
-	if err != nil {
-		return nil, fmt.Errorf("epoch private key: %w", err)
-	}
-	key, err := hkdf.Key(sha256.New, seed, secret, context, keyBytes)
+	seed := epoch.seed()
+	defer clear(seed[:])
+	key, err := hkdf.Key(sha256.New, seed[:], secret, context, keyBytes)
 	if err != nil {
 		return nil, fmt.Errorf("deriving a key: %w", err)
 	}

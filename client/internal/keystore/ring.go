@@ -155,8 +155,8 @@ func (k *Ring) Marshal() []byte {
 	return append(b, sum[:]...)
 }
 
-// parseKey takes a key from one of these keyrings, which may be nil, if it is there. Working it out from its seed takes
-// longer than a request to a node, and 10 KB.
+// parseKey takes a key from one of these keyrings, which may be nil, if it is there. Working out its ID from its seed
+// takes longer than a request to a node.
 func parseKey(private []byte, have []*Ring) (*envelope.EpochKey, error) {
 	for _, k := range have {
 		for i := 0; k != nil && i < len(k.Keys); i++ {

@@ -116,7 +116,10 @@ func noteLife(k *keystore.Ring, ttl time.Duration, now time.Time) {
 // last looked, but only with the keys that were published by then.
 func mayForgetLife(k *keystore.Ring, t Clocks) bool {
 	seen := k.Seen.Add(noteLifeEvery)
-	fromThen := func(key keystore.Key) bool { return !key.Public().NotBefore.After(seen.Add(EpochLength)) }
+	fromThen := func(key keystore.Key) bool {
+		notBefore, _ := key.Period()
+		return !notBefore.After(seen.Add(EpochLength))
+	}
 	return k.Life > 0 && t.Earliest().Sub(seen) > drainedAfter+k.Life+delayMost &&
 		!slices.ContainsFunc(k.Keys, fromThen)
 }

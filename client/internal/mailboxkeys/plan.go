@@ -129,8 +129,8 @@ func usableEpochs(record *envelope.KeyRecord, ring *keystore.Ring, now time.Time
 		return usable, highest
 	}
 	for _, key := range ring.Keys {
-		if key.Number() > highest && key.Published == 0 && key.Former == ([32]byte{}) &&
-			key.Public().NotAfter.After(now) {
+		_, notAfter := key.Period()
+		if key.Number() > highest && key.Published == 0 && key.Former == ([32]byte{}) && notAfter.After(now) {
 			usable = append(usable, key.Public())
 		}
 	}
