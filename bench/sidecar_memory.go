@@ -22,7 +22,8 @@ import (
 
 // SidecarMemory is the resident memory of one sidecar process during one load.
 type SidecarMemory struct {
-	Load      string  `json:"load"`                 // idle, polls, upload or download
+	Load      string  `json:"load"`                 // idle, mailboxes, polls, upload or download
+	Mailboxes int     `json:"mailboxes,omitempty"`  // that had a message each
 	Polls     int     `json:"polls,omitempty"`      // long polls that waited at the same time
 	BodyBytes int64   `json:"body_bytes,omitempty"` // of the one message
 	PeakBytes int64   `json:"peak_rss_bytes"`
@@ -38,8 +39,9 @@ const (
 	smallerBody = 8
 )
 
-// Memory measures the receiving sidecar while it is idle and with o.Polls long polls. It then measures each sidecar
-// while a body of o.LargeBody bytes passes through it. The report has only the settings and the machine.
+// Memory measures the receiving sidecar while it is idle, twice while it receives from o.Mailboxes mailboxes, and with
+// o.Polls long polls. It then measures each sidecar while a body of o.LargeBody bytes passes through it. The report has
+// only the settings and the machine.
 func (s *Sidecars) Memory(ctx context.Context, o Options) (_ *Report, all []SidecarMemory, err error) {
 	t := newSidecarTarget(s)
 	defer t.Close()
@@ -62,6 +64,12 @@ func (s *Sidecars) Memory(ctx context.Context, o Options) (_ *Report, all []Side
 		all = append(all, m)
 	}
 	measure(SidecarMemory{Load: "idle"}, t.receiving, func() error { return t.poll(ctx, mailbox, 1, o.Size, 0) })
+	for round := 0; round < 2 && err == nil; round++ {
+		err = t.fillMailboxes(ctx, o.Mailboxes, o.Size, round == 0)
+		measure(SidecarMemory{Load: "mailboxes", Mailboxes: o.Mailboxes}, t.receiving, func() error {
+			return t.drainMailboxes(ctx, o.Mailboxes)
+		})
+	}
 	for range pollRounds {
 		measure(SidecarMemory{Load: "polls", Polls: o.Polls}, t.receiving, func() error {
 			return t.poll(ctx, mailbox, o.Polls, o.Size, o.Duration)
@@ -78,6 +86,45 @@ func (s *Sidecars) Memory(ctx context.Context, o Options) (_ *Report, all []Side
 		})
 	}
 	return newReport("memory", o), all, errors.Join(err, stop())
+}
+
+// manyPrefix begins the names of the mailboxes of the load "mailboxes".
+const manyPrefix = "bench.many."
+
+// fillMailboxes sends one message to each of n mailboxes. The sending sidecar creates them, so that the other has not
+// seen them before.
+func (t *sidecarTarget) fillMailboxes(ctx context.Context, n, size int, creates bool) error {
+	sends, ctx := errgroup.WithContext(ctx)
+	sends.SetLimit(callers)
+	for i := 0; i < n && ctx.Err() == nil; i++ {
+		sends.Go(func() error {
+			name := fmt.Sprint(manyPrefix, i)
+			if creates {
+				if err := t.sending.create(ctx, name, "{}"); err != nil {
+					return err
+				}
+			}
+			return t.api.send(ctx, name, [][]byte{make([]byte, size)})
+		})
+	}
+	return sends.Wait()
+}
+
+// drainMailboxes receives and acknowledges the messages of fillMailboxes by a pattern.
+func (t *sidecarTarget) drainMailboxes(ctx context.Context, n int) error {
+	for n > 0 {
+		got, err := t.api.receive(ctx, manyPrefix+"*", min(n, 100))
+		if err != nil {
+			return err
+		} else if len(got) == 0 {
+			return fmt.Errorf("the messages of %d mailboxes have not arrived", n)
+		}
+		if err := t.api.ack(ctx, "", got); err != nil {
+			return err
+		}
+		n -= len(got)
+	}
+	return nil
 }
 
 // poll keeps n long polls waiting for hold, and then sends n messages. It returns when each poll has received and

@@ -77,6 +77,8 @@ func (d BenchSidecar) Render(p *api.Page) {
 		load, peak := m.Load, "-"
 		if m.Polls > 0 {
 			load = count(m.Polls) + " long polls"
+		} else if m.Mailboxes > 0 {
+			load = count(m.Mailboxes) + " mailboxes"
 		} else if m.BodyBytes > 0 {
 			load += " of " + human.Bytes(m.BodyBytes)
 		}

@@ -32,7 +32,8 @@ after the other, each on new nodes and sidecars. --runs sets the number of round
   sqs-latency   the same through the SQS API
 
 The workload "memory" runs once, after the rounds. It reports the peak resident memory of
-a sidecar while --polls long polls wait and then get a message each, three times in a row.
+a sidecar while it receives one message from each of --mailboxes mailboxes, twice in a row,
+and while --polls long polls wait and then get a message each, three times in a row.
 It then uploads and downloads a body of an eighth of --large, and one of --large.
 
 A receive does not wait for ten messages, so the result shows the mean number of messages
