@@ -3,7 +3,9 @@ import assert from 'node:assert/strict'
 import { buffer } from 'node:stream/consumers'
 import { after, test } from 'node:test'
 import { matches, slotOf } from 'sealmq/wire'
+import { MailboxCache } from '../dist/client/cache.js'
 import { Connection } from '../dist/client/conn/connection.js'
+import { Inbox } from '../dist/client/recv/inbox.js'
 import { Cluster, counts, next, range, run, source, until } from './cluster.js'
 
 const cluster = await Cluster.start(1, 4)
@@ -40,6 +42,30 @@ test('what a pattern matches', async () => {
   for (const pattern of ['a.>.b', 'a*', 'A.*'])
     await assert.rejects(bob.subscribe(pattern).next(), { code: 'bad_request', hint: /billing\.>/ })
   await assert.rejects(bob.receive('a.*'), { code: 'bad_request', hint: /work or subscribe/ })
+})
+
+test('a worker drops the keys of idle mailboxes, and still opens their messages', async (t) => {
+  const names = await mailboxes('idle', 8)
+  const [inboxes, { prepare }] = [[], Inbox.prototype]
+  Inbox.prototype.prepare = function () {
+    inboxes.push(new WeakRef(this))
+    return prepare.call(this)
+  }
+  t.after(() => Object.assign(Inbox.prototype, { prepare }))
+  const { maxBytes } = MailboxCache
+  MailboxCache.maxBytes = 1
+  t.after(() => Object.assign(MailboxCache, { maxBytes }))
+  const w = worker(t, await cluster.client('bob'), 'idle.*')
+  for (const round of [1, 2, 3]) {
+    await Promise.all(names.map((name) => ann.send(name, name, { orderKey: 'key' })))
+    await w.until(names.length)
+    const got = w.seen.splice(0).map((m) => `${m.mailbox} ${m.body} ${m.attempt}`)
+    assert.deepEqual(got.sort(), names.map((name) => `${name} ${name} 1`).sort(), `round ${round}`)
+    await until(() => {
+      globalThis.gc()
+      return new Set(inboxes.flatMap((inbox) => inbox.deref() ?? [])).size <= names.length / 2
+    })
+  }
 })
 
 // An identity's name can be any printable text, and a title must cover the same names as in Go.

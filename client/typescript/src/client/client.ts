@@ -11,6 +11,7 @@ import {
   setMailbox,
   showMailbox,
 } from './admin.js'
+import { MailboxCache } from './cache.js'
 import type { Seq } from './call.js'
 import { SESSION_WINDOW } from './conn/connection.js'
 import { type Health, HealthChecks } from './conn/health.js'
@@ -19,7 +20,7 @@ import type { Core } from './core.js'
 import { amended, asError, closed, inRange, only, SealMQError, unreachable, usual } from './error.js'
 import type { Notices } from './events.js'
 import { type Renewal, renewKeys } from './keys/renewal.js'
-import { Mailbox } from './mailbox.js'
+import { Mailbox, type Memory } from './mailbox.js'
 import * as parked from './parked.js'
 import { TrustStore } from './pins/admin.js'
 import type { Expected } from './pins/admission.js'
@@ -54,7 +55,7 @@ import { type BodySource, Source } from './send/source.js'
 import { type Published, type PublishOptions, publish } from './send/topic.js'
 import { Upload, type Uploaded } from './send/upload.js'
 import type { MailboxSettings } from './settings.js'
-import { type ConnectOptions, MAILBOXES_KEPT, mergeOptions, setUp } from './setup.js'
+import { type ConnectOptions, mergeOptions, setUp } from './setup.js'
 import type { Storage } from './storage.js'
 import { beginReceive, type Operation, resultOf, traceSend } from './tracer.js'
 import { Bell, within } from './wait.js'
@@ -84,7 +85,7 @@ export class Client extends EventEmitter<Events> {
   readonly #life = new AbortController()
   readonly #closing = new AbortController()
   readonly #receiver = randomBytes(16)
-  readonly #mailboxes = new Recent<Ends>(MAILBOXES_KEPT)
+  readonly #mailboxes = new MailboxCache((name, memory) => this.#createEnds(name, memory))
   /** Mailboxes with messages on their way. They are never forgotten, which would break the order. */
   readonly #sending = new Map<string, Ends>()
   readonly #sent = new Bell()
@@ -133,6 +134,7 @@ export class Client extends EventEmitter<Events> {
       suspects: new Suspects(),
       signer: new Signer(core),
       answer: this.#send.bind(this),
+      weighMailbox: (box, keys) => this.#mailboxes.weighMailbox(box, keys),
     }
     const health = (this.#health = new HealthChecks(core.routes))
     const emitter = this as EventEmitter
@@ -381,8 +383,8 @@ export class Client extends EventEmitter<Events> {
   #subscribe<T>(kind: Kind<T>, mailbox: string, o: SubscribeOptions, workers: number, fair: boolean): Subscription<T> {
     if (this.#closing.signal.aborted) throw closed()
     if (this.#reporter) this.#health.watchDoubts()
-    const inboxOf = (name: string) => this.#ends(name).inbox
-    const subject = hasWildcard(mailbox) ? { pattern: checkPattern(mailbox), inboxOf } : inboxOf(mailbox)
+    const inboxOf = (name: string) => this.#find(name).inbox
+    const subject = hasWildcard(mailbox) ? { pattern: checkPattern(mailbox), inboxOf } : this.#ends(mailbox).inbox
     return new Subscription(this.#core, this.#receiving.settler, subject, kind, o, workers, fair)
   }
 
@@ -602,9 +604,11 @@ export class Client extends EventEmitter<Events> {
   }
 
   #find(name: string): Ends {
-    const found = this.#sending.get(name) ?? this.#mailboxes.get(name)
-    if (found) return found
-    const box = new Mailbox(this.#core, checkMailbox(name))
+    return this.#mailboxes.findEnds(name)
+  }
+
+  #createEnds(name: string, memory: Memory): [Mailbox, Ends] {
+    const box = new Mailbox(this.#core, checkMailbox(name), memory)
     const keeperOf = (other: string) => this.#find(other).inbox.keeper
     const outbox = new Outbox(box, keeperOf, (busy) => {
       if (busy) this.#sending.set(name, ends)
@@ -612,7 +616,7 @@ export class Client extends EventEmitter<Events> {
       this.#sent.ring()
     })
     const ends: Ends = { outbox, inbox: new Inbox(box, this.#receiving) }
-    return this.#mailboxes.set(name, ends)
+    return [box, ends]
   }
 
   /** Listeners run outside of the client's own work, so that one that throws leaves nothing half done. */

@@ -9,6 +9,7 @@ import { asError, isCode, OUTDATED_CREDENTIALS, SealMQError, usual } from './err
 import { PATIENCE } from './files/lock.js'
 import { Clocks } from './keys/clocks.js'
 import { learnExtension } from './keys/extension.js'
+import type { Choices } from './keys/note.js'
 import type { Expected } from './pins/admission.js'
 import { pinOf } from './pins/combine.js'
 import { ownerEntry, recordEntry } from './pins/format.js'
@@ -89,18 +90,25 @@ export function consentOf(name: string, reply: Fields<'resolve_reply'>, owner: C
   return key ? (key === owner.key ? 'current' : 'former') : undefined
 }
 
+/** What a client has seen of a mailbox. It outlasts the mailbox's keys, so that nodes cannot show older versions. */
+export interface Memory {
+  newest?: Newest
+  /** These also outlast an older keyring from the nodes, on a host that cannot write its key store. */
+  chosen?: { mailbox: Buffer; choices: Choices }
+}
+
 export class Mailbox {
   readonly slot: number
   /** Counts the changes that this client has made to the settings. */
   revision = 0
   readonly #turn = new Turn()
   readonly #refreshing = new Shared<Known>()
-  #newest?: Newest
   #latest?: { known: Known; at: number; self: Claim }
 
   constructor(
     readonly core: Core,
     readonly name: string,
+    readonly memory: Memory = {},
   ) {
     this.slot = slotOf(name)
   }
@@ -108,7 +116,7 @@ export class Mailbox {
   /** Asks the cluster, once. A record of a namesake passes unpinned: whoever seals or opens must ask `isNamesake`. */
   resolve(wanted?: Expected): Promise<Known> {
     return this.#turn.take(async () => {
-      const before = this.#newest ?? (await this.#recall())
+      const before = this.memory.newest ?? (await this.#recall())
       const known = await this.core.routes.at(this, async (c) =>
         this.#read(await c.request('resolve', { name: this.name }), c.hello.incarnation),
       )
@@ -171,7 +179,7 @@ export class Mailbox {
 
   /** Forgets that this identity has owned a mailbox that it has deleted, so that another may create it. */
   unpin(): Promise<void> {
-    this.#newest = undefined
+    this.memory.newest = undefined
     return this.core.pins.decide((all, changes) => {
       if (all.owners.get(this.name)?.name === this.core.self.name) changes.push(ownerEntry(this.name, ''))
     })
@@ -179,7 +187,7 @@ export class Mailbox {
 
   /** The id in the newest key record that the client has seen, if that record is its own. */
   async ownId(): Promise<Buffer | undefined> {
-    const newest = this.#newest ?? (await this.#recall())
+    const newest = this.memory.newest ?? (await this.#recall())
     return newest && this.core.self.is(newest.owner, newest.key) ? unhex(newest.mailbox) : undefined
   }
 
@@ -265,7 +273,7 @@ export class Mailbox {
       } else if (!this.isNamesake(signer)) {
         const newest = order === 'follows' ? newestOf(record, this.core.nodes.context.cluster) : undefined
         await this.#pin(record, signer, newest, wanted)
-        if (newest) this.#newest = { ...newest, incarnation }
+        if (newest) this.memory.newest = { ...newest, incarnation }
       } else if (mine && shown && before.mailbox === hex(known.ref.id)) {
         const hint =
           'If the identity was rekeyed, copy identity.key or the credentials file here and restart the program. ' +

@@ -122,7 +122,7 @@ const NAMES = [
   'quiet',
 ] as const
 
-export const MAILBOXES_KEPT = 16_384
+const ASKERS_KEPT = 16_384
 
 /** Joins the arguments of `connect`. Array methods such as `map` pass an index as the second one, which is ignored. */
 export function mergeOptions(first: ConnectOptions | string, more?: ConnectOptions): ConnectOptions {
@@ -166,7 +166,7 @@ export async function setUp(o: ConnectOptions, life: AbortSignal, emit: Emit): P
     self,
     directory: new Directory(life, routes, credentials, scopes, self, stores.pins),
     ...stores,
-    askers: new Recent(MAILBOXES_KEPT),
+    askers: new Recent(ASKERS_KEPT),
     listings: new Flights(),
     tracer,
     openFormer: async (key) => {

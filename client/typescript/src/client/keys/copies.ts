@@ -51,15 +51,14 @@ export class Copies {
   #last?: { ring: Keyring; incarnation: bigint }
   /** What the key store had at a time. */
   #local?: { ring: Keyring; at: number }
-  /** These outlast an older keyring from the nodes, on a host that cannot write its key store. */
-  #chosen?: { mailbox: Buffer; choices: Choices }
   /** When `rememberStoredChoices` last read the key store. */
   #choicesRead?: { mailbox: Buffer; at: number }
   constructor(readonly box: Mailbox) {}
 
   /** The latest choices that this process has seen in any copy of the keyring. */
   recallChoices(id: Buffer): Choices {
-    return this.#chosen?.mailbox.equals(id) ? this.#chosen.choices : NO_CHOICES
+    const { chosen } = this.box.memory
+    return chosen?.mailbox.equals(id) ? chosen.choices : NO_CHOICES
   }
 
   /** Reads the key store's note once an hour. Nodes can make every `look` fail while receiving goes on. */
@@ -77,7 +76,7 @@ export class Copies {
   #rememberChoices(ring: Keyring): Keyring {
     if (!this.#choicesRead?.mailbox.equals(ring.mailbox)) this.#choicesRead = undefined
     const choices = mergeChoices(ring.choices, this.recallChoices(ring.mailbox))
-    if (hasSharedChoices(choices)) this.#chosen = { mailbox: ring.mailbox, choices }
+    if (hasSharedChoices(choices)) this.box.memory.chosen = { mailbox: ring.mailbox, choices }
     return { ...ring, choices }
   }
 

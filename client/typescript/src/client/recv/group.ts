@@ -33,8 +33,8 @@ interface Stray {
 interface Member {
   id: Buffer
   name: string
-  /** Set once it has joined, with the epochs that the node was told last. */
-  joined?: { inbox: Inbox; epochs: string }
+  /** The epochs that the node was told last, once it has joined. It keeps no inbox, so that the client can drop that. */
+  joined?: string
   /** It is about to join, perhaps after a pause. */
   busy: boolean
   /** The node has messages of other epochs than it was told. */
@@ -88,8 +88,9 @@ export class GroupStream {
   /** Has the mailboxes that have joined read by their present key records, settings and keys. */
   async refresh(): Promise<void> {
     for (const member of [...this.#members.values()]) {
-      if (!this.#has(member) || member.busy) continue
-      await member.joined?.inbox.prepare().catch(() => this.#queue(member))
+      if (!this.#has(member) || member.busy || !member.joined) continue
+      const inbox = this.feed.inboxOf(member.name)
+      await inbox.prepare().catch(() => this.#queue(member))
     }
   }
 
@@ -108,9 +109,9 @@ export class GroupStream {
     for (const d of m.fields.deliveries) {
       this.credit.messages -= d.items.length
       this.credit.bytes -= bytesOf(d)
-      const joined = this.#members.get(hex(d.mailbox.id))?.joined
+      const member = this.#members.get(hex(d.mailbox.id))
       // A mailbox may leave and be found again while its join is on the way.
-      if (joined) this.feed.sink.take(joined.inbox, d, this.connection.hello.incarnation)
+      if (member?.joined) this.feed.sink.take(this.feed.inboxOf(member.name), d, this.connection.hello.incarnation)
       else void this.#release(d.items.map(({ seq }) => ({ mailbox: d.mailbox, lease: d.lease, seq })))
     }
     this.credit.messages -= m.fields.returned
@@ -165,8 +166,8 @@ export class GroupStream {
     const { known, epochs } = await inbox.prepare().catch((e) => Promise.reject(inbox.failed(e)))
     if (!this.#has(member)) return
     if (!known.ref.id.equals(member.id)) throw usual('not_found', 'the mailbox was deleted')
-    const joined = { inbox, epochs: `${epochs.epoch_low} ${epochs.epoch_high}` }
-    if (joined.epochs !== member.joined?.epochs) member.pause = 0
+    const joined = `${epochs.epoch_low} ${epochs.epoch_high}`
+    if (joined !== member.joined) member.pause = 0
     else if (member.lacks) {
       member.lacks = false // after the pause it joins again, for the messages that it can open
       throw new SealMQError('no_key', 'the mailbox has messages sealed to a key that is not in the key store')

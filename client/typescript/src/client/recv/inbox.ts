@@ -1,9 +1,10 @@
 // Turns what a mailbox delivers into messages, and gives back what must not be shown.
 import type { Readable } from 'node:stream'
 import { BodyHash } from '../../envelope/index.js'
+import { SECOND } from '../../internal/time.js'
 import { type Fields, NACK, type Option, receiptToOf } from '../../wire/index.js'
 import type { CallOptions } from '../conn/retry.js'
-import { amended, asError, checkFlag, lacking, SealMQError, withOutcome } from '../error.js'
+import { amended, asError, checkFlag, lacking, SealMQError, usual, withOutcome } from '../error.js'
 import { Locked } from '../files/lock.js'
 import { withJSON } from '../json.js'
 import { Keeper } from '../keys/keeper.js'
@@ -23,6 +24,8 @@ import { ASIDE_FOR, Refusal, refusalOf } from './refusal.js'
 import { nack, type Settler, type Verdict } from './settler.js'
 import type { Suspects } from './suspects.js'
 import type { Unsealed } from './unsealed.js'
+
+const RELOAD_AGAIN_AFTER = 10 * SECOND
 
 export interface LeaseOptions {
   /** The lease (visibility timeout) in ms, from 1,000 to 12 hours. Defaults to the mailbox's setting. */
@@ -84,6 +87,7 @@ export interface Receiving {
   suspects: Suspects
   signer: Signer
   answer: Answer
+  weighMailbox(box: Mailbox, keys: number): void
 }
 
 export class Inbox implements Origin {
@@ -120,6 +124,7 @@ export class Inbox implements Origin {
     const { keys } = await this.keeper.load(known)
     if (!record || !keys.length) throw this.opener.missingKeys(known)
     this.opener.known = known
+    this.shared.weighMailbox(this.box, keys.length)
     if (this.box.core.succession && this.box.owns(known)) this.box.core.succession.received = this.box
     return { known, epochs: { epoch_low: keys[0].key.number, epoch_high: keys.at(-1)!.key.number } }
   }
@@ -136,7 +141,8 @@ export class Inbox implements Origin {
   take(d: Fields<'deliver'>, incarnation: bigint, signal?: AbortSignal): Held[] {
     d.sessions.forEach(({ id, init }, i) => {
       const first = init.length && d.items.find((item) => item.session === i)
-      if (first) this.opener.learn(first.birth, id, init, first.options)
+      // Without its keys, the mailbox has no place for the header. It then asks for that when it opens the message.
+      if (first && this.opener.known) this.opener.learn(first.birth, id, init, first.options)
     })
     const lease = { name: this.box.name, mailbox: d.mailbox, id: d.lease, incarnation, signal }
     return d.items.map((item) => new Held(this.shared.settler, item, lease, d.lease_millis))
@@ -149,6 +155,7 @@ export class Inbox implements Origin {
     if (!this.shared.suspects.admit(held)) return undefined
     const { item } = held
     try {
+      if (!this.opener.known) await this.#reloadKeys(held)
       return await kind.open(this, held, options)
     } catch (e) {
       const refusal = refusalOf(e, item.attempts)
@@ -158,6 +165,17 @@ export class Inbox implements Origin {
       held.decide(verdict).catch(ignore)
       this.box.core.emit('refused', error, withJSON({ mailbox: this.box.name, seq: item.seq }))
       return error
+    }
+  }
+
+  /** A pattern also delivers from mailboxes whose keys the client has dropped. A failure is no fault of the message. */
+  async #reloadKeys({ lease }: Held): Promise<void> {
+    try {
+      const { known } = await this.prepare()
+      if (!known.ref.id.equals(lease.mailbox.id)) throw usual('not_found', 'the mailbox was deleted')
+    } catch (e) {
+      const error = this.failed(e)
+      throw new Refusal(error, nack(NACK.release, error.retryable ? 0 : RELOAD_AGAIN_AFTER))
     }
   }
 

@@ -49,7 +49,7 @@ function refuseLostIdentity(): Refusal {
 export class Opener {
   readonly box: Mailbox
   readonly senders: Senders = new Senders(this)
-  /** Set before any message is opened. It has a record. */
+  /** Set before any message is opened, by `Inbox.prepare`. It has a record. */
   known!: Known
   /** Saves looking a session up by its name for every message. */
   readonly #accepted = new WeakMap<Buffer, Accepted>()
