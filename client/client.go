@@ -51,8 +51,9 @@ import (
 //     any of them.
 //   - subscription.mu guards the queue, the held messages, the lanes and the credit window. A feed has no lock of its
 //     own, and uses that of its sink. Handlers and hooks run without it.
-//   - Client.mu guards the maps of mailboxes and settlers, mailbox.mu the cached state of one mailbox, and settler.mu
-//     the waiting verdicts. None of the three is held during a request.
+//   - Client.mu guards the map of settlers, mailbox.mu the cached state of one mailbox, and settler.mu the waiting
+//     verdicts. mailboxCache.mu is taken before mailbox.mu, and that before mailboxMemory.mu. None of them is held
+//     during a request.
 //   - eventQueue.mu is taken last, so Client.emit may be called under any lock. OnEvent runs without it.
 //
 // Invariants:
@@ -65,7 +66,8 @@ import (
 //   - Nothing is sealed to a key whose record does not verify, has expired, or is not signed by an owner with a
 //     signed name and a title. No message reaches the application if its sender is unsigned or contradicts the pins.
 //   - A private key is stored durably before its public key is published.
-//   - Memory is bounded by a sender's buffer, a subscription's credit, and the limits that nodes announce.
+//   - Memory is bounded by a sender's buffer, a subscription's credit, the cache of mailboxes (mailbox_cache.go), and
+//     the limits that nodes announce.
 //   - No message has its own goroutine or timer, except a running job with a time limit. A connection asks senders for
 //     the next batch when its previous write has returned, and replies arrive in batches.
 //   - The only global state is buffer pools, spentReaders and the registry in internal/rig. Connect consults that
@@ -83,6 +85,7 @@ type Client struct {
 	transport      *transport.Transport
 	ctx            context.Context // ends when Close begins
 	receiver       [16]byte        // the id under which Receive leases messages
+	boxes          *mailboxCache
 	accepted       *acceptedSessions
 	events         eventQueue
 	warnings       warnings
@@ -104,7 +107,6 @@ type Client struct {
 	standsIn       bool      // It is the dry run of an operator, which stands for any signed sender.
 
 	mu       sync.Mutex
-	boxes    map[string]*mailbox
 	settlers map[settleLane]*settler
 }
 
@@ -132,8 +134,11 @@ func Connect(ctx context.Context, opts Options) (*Client, error) {
 	opts.Trace = opts.identifyInTraces()
 	c := &Client{
 		opts: opts, log: opts.Logger, accepted: newAcceptedSessions(), rig: rigOf(&opts),
-		receiver: newID(), boxes: map[string]*mailbox{}, settlers: map[settleLane]*settler{},
+		receiver: newID(), boxes: newMailboxCache(), settlers: map[settleLane]*settler{},
 		suspects: suspects{isolating: make(chan struct{}, 1)}, unsent: unsentMessages{ended: make(chan struct{}, 1)},
+	}
+	if c.rig != nil && c.rig.KeyCacheBytes > 0 {
+		c.boxes.maxBytes = c.rig.KeyCacheBytes
 	}
 	c.directory = newDirectory(c)
 	c.initIdentity()
@@ -301,28 +306,18 @@ func (c *Client) mailbox(name string) (*mailbox, error) {
 	if c.isZero() {
 		return nil, errs.NotConnected()
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if b := c.boxes[name]; b != nil {
+	if b := c.boxes.keepMailbox(c, name); b != nil {
 		return b, nil
 	}
-	if err := wire.CheckName(name); err != nil {
-		return nil, errs.BadName(name)
-	}
-	if len(c.boxes) >= maxMailboxes {
-		c.evictMailboxLocked()
-	}
-	b := newMailbox(c, name)
-	c.boxes[name] = b
-	return b, nil
+	return nil, errs.BadName(name)
 }
 
-// evictMailboxLocked forgets some mailbox to make room. Senders and receivers that use the mailbox keep it.
-func (c *Client) evictMailboxLocked() {
-	for name := range c.boxes {
-		delete(c.boxes, name)
-		return
+// borrowMailbox is like [Client.mailbox], for a call that goes through many mailboxes once. It keeps none of them.
+func (c *Client) borrowMailbox(name string) (*mailbox, error) {
+	if b := c.boxes.borrowMailbox(c, name); b != nil {
+		return b, nil
 	}
+	return nil, errs.BadName(name)
 }
 
 // reportNewKey logs that the pin of an identity has moved to a new key, and emits an [EventNewKey].

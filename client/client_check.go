@@ -131,7 +131,7 @@ func (c *Client) newDryRun() (dry dryRun, err error) {
 	}
 	dry.Client = &Client{
 		link: c.link, opts: opts, log: slog.New(slog.DiscardHandler), transport: c.transport, ctx: c.ctx, rig: c.rig,
-		boxes: map[string]*mailbox{}, standsIn: standsIn,
+		boxes: newMailboxCache(), standsIn: standsIn,
 	}
 	dry.initIdentity()
 	dry.directory = newDirectory(dry.Client)

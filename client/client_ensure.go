@@ -411,11 +411,7 @@ func (b *mailbox) rememberFirstRecord(k *creation, self *pinstore.Claim) *pinsto
 	if before := b.cachedView(); before != nil {
 		b.markOutdated(before.Ref)
 	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.known == nil || b.known.Ref != first.Ref {
-		b.known = first
-	}
+	b.replaceView(first, func(cached *resolved) bool { return cached == nil || cached.Ref != first.Ref })
 	return first.Newest
 }
 

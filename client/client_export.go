@@ -138,7 +138,7 @@ func (c *Client) listExportNames(ctx context.Context, o *TransferOptions) (names
 // describeForExport fetches what an export stores about a mailbox before its messages. It reads the keys last, so that
 // they open all messages below the NextSeq that it has read first.
 func (c *Client) describeForExport(ctx context.Context, o *TransferOptions, name string) (*export.Description, error) {
-	box, err := c.mailbox(name)
+	box, err := c.borrowMailbox(name)
 	if err != nil {
 		return nil, err
 	}

@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -271,8 +270,10 @@ func (f *feed) runStream(ctx context.Context, conn *transport.Conn, first *wire.
 	return true, nil
 }
 
-// readerOf returns the reader of a mailbox. With anew, it does not go by what the client knows.
-func (f *feed) readerOf(ctx context.Context, b *member, anew bool) (*reader, error) {
+// loadReader returns the present reader of a mailbox, and gives it to its inbox. With anew, it does not go by what the
+// client knows.
+func (f *feed) loadReader(ctx context.Context, b *inbox, anew bool) (*reader, error) {
+	old := b.reader.Load()
 	ctx, cancel := context.WithTimeout(ctx, transport.FlightTimeout)
 	defer cancel()
 	box, err := f.c.mailbox(b.name)
@@ -290,6 +291,7 @@ func (f *feed) readerOf(ctx context.Context, b *member, anew bool) (*reader, err
 		return nil, errs.New(CodeNotFound, nil, "the mailbox was deleted")
 	}
 	r.expired, r.large, r.receipts = f.expired, f.large, f.first.Receipts()
+	f.c.boxes.lendReader(b, old, r)
 	return r, nil
 }
 
@@ -324,25 +326,33 @@ func (f *feed) renewKeys() {
 	}
 }
 
-// refreshReaders has the mailboxes that have joined read by their present key records, settings and keys.
+// refreshReaders has the mailboxes that have joined read by their present key records, settings and keys. That also
+// destroys their old keys, so it includes those that the client has dropped.
 func (f *feed) refreshReaders() {
-	var all []*member
-	f.mu.Lock()
-	for _, a := range f.streams {
-		if a != nil {
-			all = slices.AppendSeq(all, maps.Values(a.members))
+	for _, b := range f.listJoined() {
+		if f.ctx.Err() != nil {
+			return
+		}
+		if _, err := f.loadReader(f.ctx, b, false); err != nil && !errs.Is(err, CodeNotFound) {
+			f.reportError("cannot refresh the keys of a mailbox", b.name, err)
 		}
 	}
-	f.mu.Unlock()
-	for _, b := range all {
-		if old := b.reader.Load(); old != nil && f.ctx.Err() == nil {
-			if r, err := f.readerOf(f.ctx, b, false); err == nil {
-				b.reader.CompareAndSwap(old, r)
-			} else if !errs.Is(err, CodeNotFound) {
-				f.reportError("cannot refresh the keys of a mailbox", b.name, err)
+}
+
+func (f *feed) listJoined() (all []*inbox) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, a := range f.streams {
+		if a == nil {
+			continue
+		}
+		for _, b := range a.members {
+			if b.hasJoined() {
+				all = append(all, &b.inbox)
 			}
 		}
 	}
+	return all
 }
 
 const (
@@ -541,7 +551,7 @@ func (p *patternPull) openMessages(ctx context.Context, got []incoming) (message
 	var refused refusedKeys
 	for i := range got {
 		in := &got[i]
-		m, no := refused.open(ctx, in.from.reader.Load(), in.d, in.i)
+		m, no := refused.open(c, in.d, in.i, func() (*Message, *refusal) { return in.open(ctx) })
 		if m != nil {
 			messages = append(messages, m)
 		}

@@ -138,8 +138,12 @@ func (a *patternStream) deliver(payload []byte) error {
 	for i := range n {
 		d := &m.parts[i]
 		from := a.members[d.Mailbox.ID]
-		if from == nil || from.reader.Load() == nil {
+		if from == nil || !from.hasJoined() {
 			return errNotJoined
+		}
+		if from.reader.Load() == nil && !from.busy { // Otherwise its dropped keys would be fetched only in its turn.
+			from.busy = true
+			a.queueJoin(from)
 		}
 		a.credit = a.credit.minus(d.cost())
 		f.sink.addDelivery(&from.inbox, d, all[:len(d.Items)])
@@ -203,15 +207,16 @@ const (
 	joinPauseFirst, joinPauseMost = time.Second, mailboxkeys.RetryAfter
 )
 
-// member is a mailbox that the node has found for a stream. The feed's lock guards all but inbox and id.
+// member is a mailbox that the node has found for a stream. The feed's lock guards all but inbox.
 type member struct {
 	inbox
-	id     [16]byte
 	joined wire.Join     // what the node was told last
 	lacks  bool          // the node has messages of other epochs
 	busy   bool          // it is about to join, perhaps after a pause
 	pause  time.Duration // since it last joined with new keys
 }
+
+func (b *member) hasJoined() bool { return b.joined != wire.Join{} }
 
 // stray is a message that was leased for an earlier stream, and has not arrived.
 type stray struct {
@@ -241,14 +246,14 @@ func (a *patternStream) handleMatches(payload []byte) error {
 		}
 		b := a.members[found.ID]
 		if b == nil {
-			b = &member{inbox: inbox{name: found.Name}, id: found.ID}
+			b = &member{inbox: inbox{name: found.Name, feed: a.f, id: found.ID}}
 			if a.members == nil {
 				a.members = map[[16]byte]*member{}
 			}
 			a.members[found.ID] = b
 		}
 		if !b.busy {
-			b.lacks, b.busy = b.reader.Load() != nil, true
+			b.lacks, b.busy = b.hasJoined(), true
 			a.queueJoin(b)
 		}
 	}
@@ -301,7 +306,7 @@ func (a *patternStream) joinNext() bool {
 	f.mu.Unlock()
 
 	f.c.releaseStrays(a.ctx, strays) // first, so that they come before the messages behind them
-	r, err := f.readerOf(a.ctx, b, anew)
+	r, err := f.loadReader(a.ctx, &b.inbox, anew)
 	if err := a.finishJoin(b, r, err); err != nil && a.ctx.Err() == nil && !errs.Is(err, CodeNotFound) {
 		f.reportError("cannot receive from a mailbox that matches the pattern", b.name, err)
 	}
@@ -318,7 +323,6 @@ func (a *patternStream) finishJoin(b *member, r *reader, err error) error {
 	}
 	join := wire.Join{ID: b.id}
 	if err == nil {
-		b.reader.Store(r)
 		join.EpochLow, join.EpochHigh, _ = r.keys.Epochs()
 		if join != b.joined {
 			b.pause = 0

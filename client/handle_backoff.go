@@ -92,10 +92,8 @@ func (c *Client) findDelays(ctx context.Context, ref wire.MailboxRef) failureDel
 
 // findMailboxByID returns nil if the client cannot see the mailbox. One that it has not used yet costs a listing.
 func (c *Client) findMailboxByID(ctx context.Context, ref wire.MailboxRef) *mailbox {
-	for _, box := range c.listMailboxesIn(ref.Slot) {
-		if known := box.cachedView(); known != nil && known.Ref == ref {
-			return box
-		}
+	if name := c.boxes.findName(ref); name != "" {
+		return c.boxes.keepMailbox(c, name)
 	}
 	for listed, err := range c.Mailboxes(ctx, MailboxFilter{}) {
 		if err == nil && listed.ID == ref.ID {
@@ -104,16 +102,4 @@ func (c *Client) findMailboxByID(ctx context.Context, ref wire.MailboxRef) *mail
 		}
 	}
 	return nil
-}
-
-// listMailboxesIn returns the mailboxes of a slot that the client has used.
-func (c *Client) listMailboxesIn(slot uint16) (boxes []*mailbox) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for _, box := range c.boxes {
-		if box.slot == slot {
-			boxes = append(boxes, box)
-		}
-	}
-	return boxes
 }

@@ -2,8 +2,6 @@ package client
 
 import (
 	"context"
-	"maps"
-	"slices"
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/identity"
@@ -57,7 +55,7 @@ func (h identityHost) JudgeSendingKey(ctx context.Context) (time.Time, *Error) {
 }
 
 func (h identityHost) ExpireMailboxViews() {
-	for _, box := range h.listKnownMailboxes() {
+	for _, box := range h.boxes.listMailboxes() {
 		if known := box.cachedView(); known != nil {
 			box.markOutdated(known.Ref)
 		}
@@ -65,16 +63,9 @@ func (h identityHost) ExpireMailboxViews() {
 }
 
 func (h identityHost) CheckMailboxKeysSoon() {
-	for _, box := range h.listKnownMailboxes() {
+	for _, box := range h.boxes.listMailboxes() {
 		box.keys.CheckSoon()
 	}
-}
-
-// listKnownMailboxes returns the mailboxes for which the client has state at present.
-func (h identityHost) listKnownMailboxes() []*mailbox {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return slices.Collect(maps.Values(h.boxes))
 }
 
 // probeOwner is the mailbox's [identity.Probe].

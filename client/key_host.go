@@ -87,6 +87,7 @@ type keptMailbox struct{ *mailbox }
 func (b keptMailbox) CachedView() *resolved                   { return b.cachedView() }
 func (b keptMailbox) MarkOutdated(ref wire.MailboxRef)        { b.markOutdated(ref) }
 func (b keptMailbox) NewestRecord() (*pinstore.Record, error) { return b.newestRecord() }
+func (b keptMailbox) NoteCachedKeys()                         { b.c.boxes.weighMailbox(b.mailbox) }
 func (b keptMailbox) PinSelf()                                { b.repin(true) }
 
 func (b keptMailbox) FetchView(ctx context.Context) (*resolved, error) {

@@ -30,15 +30,14 @@ const lifeFresh = 5 * time.Second
 // defaultTTL is the life of a message if the node names none for the mailbox.
 const defaultTTL = schema.DefaultTTLMillis * time.Millisecond
 
-// maxMailboxes limits how many mailboxes a client remembers.
-const maxMailboxes = 1 << 15
-
 // mailbox holds what a client knows about the mailbox with a name.
 type mailbox struct {
 	c    *Client
 	name string
 	slot uint16
 	keys *mailboxkeys.Keeper
+
+	memory *mailboxMemory
 
 	sendsAs *envelope.Identity // nil unless this is the result of forUpload
 
@@ -62,13 +61,16 @@ type mailbox struct {
 	sealers []*sealer // for shared bodies, while none uses them
 
 	patientCopies, hastyCopies *Sender // see copySender
-
-	seenLabels *seenLabels
 }
 
+// newMailbox returns a mailbox that shares nothing with the client's cache.
 func newMailbox(c *Client, name string) *mailbox {
-	b := &mailbox{c: c, name: name, slot: wire.SlotOf(name)}
-	b.keys = mailboxkeys.NewKeeper(c.keys, name, keptMailbox{b})
+	return newMailboxWith(c, name, newMailboxMemory(name))
+}
+
+func newMailboxWith(c *Client, name string, memory *mailboxMemory) *mailbox {
+	b := &mailbox{c: c, name: name, slot: memory.slot, memory: memory}
+	b.keys = mailboxkeys.NewKeeper(c.keys, name, keptMailbox{b}, &memory.choices)
 	return b
 }
 
@@ -199,10 +201,19 @@ func (b *mailbox) verifyAndCache(ctx context.Context, reply *wire.ResolveReply, 
 	if s := b.session.Load(); s != nil && next.Signer != nil && s.owner.Key != next.Signer.Key {
 		b.dropSession(s)
 	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.known = next
+	b.replaceView(next, func(*resolved) bool { return true })
 	return next, nil
+}
+
+// replaceView caches next if isReplaced reports true for the cached view, which may be nil.
+func (b *mailbox) replaceView(next *resolved, isReplaced func(cached *resolved) bool) {
+	b.mu.Lock()
+	if isReplaced(b.known) {
+		b.known = next
+		b.memory.noteView(next)
+	}
+	b.mu.Unlock()
+	b.c.boxes.weighMailbox(b)
 }
 
 // verifyRecord checks that a key record belongs to this mailbox, and is signed by whom it names. It accepts a record
@@ -394,11 +405,7 @@ func (b *mailbox) dropPublicKeys(known *resolved) {
 	}
 	light := *known
 	light.Record = known.Record.WithoutKeys()
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.known == known {
-		b.known = &light
-	}
+	b.replaceView(&light, func(cached *resolved) bool { return cached == known })
 }
 
 // setSession makes s the session that messages are sealed in.
@@ -419,8 +426,8 @@ func (b *mailbox) String() string { return fmt.Sprintf("mailbox in slot %d", b.s
 
 // newestRecord returns the newest key record that the client has seen, or else the one in the pins. It may be nil.
 func (b *mailbox) newestRecord() (newest *pinstore.Record, err error) {
-	if known := b.cachedView(); known != nil && known.Newest != nil && !known.Newest.Recalled {
-		return known.Newest, nil
+	if seen := b.memory.recallRecord(); seen != nil && !seen.Recalled {
+		return seen, nil
 	}
 	if newest, err = b.c.opts.Pins.store.Recall(b.c.opts.Cluster, b.name, b.c.self.Is); err != nil {
 		return nil, pinstore.CallError(err)

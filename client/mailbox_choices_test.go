@@ -191,6 +191,12 @@ func TestNodesCannotTurnExtensionsOnAgain(t *testing.T) {
 			c.set(c.bob, off)
 			rollBack(c, old)
 		},
+		"older keyring, no disk and dropped keys": func(c *chooser, old *fakeBox) {
+			c.bob.opts.KeyStore.store.RefuseChanges(fs.ErrPermission)
+			c.set(c.bob, off)
+			rollBack(c, old)
+			mustLoseMailbox(c.T, c.bob)
+		},
 		"hidden mailbox": func(c *chooser, old *fakeBox) {
 			c.lie(hideRecord)
 			c.lie(func(b *fakeBox) { b.id, b.owner = [16]byte{1}, "alice" })

@@ -44,18 +44,18 @@ func (s *seenLabels) versionFor(known *resolved) uint64 {
 
 // noteLabels remembers the highest version of the labels that the client has seen, so that it detects older ones.
 func (b *mailbox) noteLabels(known *resolved, version uint64) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	version = max(version, b.seenLabels.versionFor(known))
-	b.seenLabels = &seenLabels{version, known.Ref.ID, known.Signer.Key, known.Version, known.Incarnation}
+	b.memory.mu.Lock()
+	defer b.memory.mu.Unlock()
+	version = max(version, b.memory.labels.versionFor(known))
+	b.memory.labels = &seenLabels{version, known.Ref.ID, known.Signer.Key, known.Version, known.Incarnation}
 }
 
 // fetchLabels asks the cluster for the mailbox's signed labels. It does not verify them.
 func (b *mailbox) fetchLabels(ctx context.Context) (*storedLabels, error) {
 	s := &storedLabels{incarnation: b.c.Incarnation()}
-	b.mu.Lock()
-	s.seen = b.seenLabels
-	b.mu.Unlock()
+	b.memory.mu.Lock()
+	s.seen = b.memory.labels
+	b.memory.mu.Unlock()
 	err := b.c.callSlot(ctx, b.slot, &wire.LabelsGet{Name: b.name}, &s.LabelsReply)
 	return s, b.c.explainDenial(b.name, wire.ActionSend, err)
 }

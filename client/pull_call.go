@@ -186,7 +186,7 @@ func (r *reader) openPulled(ctx context.Context, parts []*delivery, sqs bool) (m
 			if sqs && refused.blocks(d, i) { // The node does not take it back together with its predecessor.
 				r.c.queueVerdict(settleKey{l.mailbox, l.id, released}, settleOp{seq: seq, then: func(error) {}})
 			}
-			m, refusal := refused.open(ctx, r, d, i)
+			m, refusal := refused.open(r.c, d, i, func() (*Message, *refusal) { return r.open(ctx, d, i) })
 			place := opened
 			opened++
 			if m != nil {

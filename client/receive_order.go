@@ -1,8 +1,6 @@
 package client
 
 import (
-	"context"
-
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -74,19 +72,19 @@ func (refused refusedKeys) blocks(d *delivery, i int) bool {
 	return ordered && refused[key]
 }
 
-// open is like [reader.open], but returns neither a message nor a refusal if a predecessor was refused. The node takes
-// such a message back together with its predecessor. It also returns neither for a suspect that has to wait.
-func (refused *refusedKeys) open(ctx context.Context, r *reader, d *delivery, i int) (*Message, *refusal) {
+// open calls open for message i of a delivery. It returns neither a message nor a refusal if a predecessor was refused,
+// because the node takes such a message back with its predecessor. It also returns neither for a suspect that must wait.
+func (refused *refusedKeys) open(c *Client, d *delivery, i int, open func() (*Message, *refusal)) (*Message, *refusal) {
 	key, ordered := d.orderKey(i)
 	if ordered && (*refused)[key] {
 		d.releaseItem()
 		return nil, nil
 	}
-	if r.c.postponeSuspect(d, i) { // A suspect is the only message of its key in a lease.
+	if c.postponeSuspect(d, i) { // A suspect is the only message of its key in a lease.
 		d.releaseItem()
 		return nil, nil
 	}
-	m, no := r.open(ctx, d, i)
+	m, no := open()
 	if ordered && no != nil {
 		if *refused == nil {
 			*refused = refusedKeys{}

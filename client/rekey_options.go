@@ -9,7 +9,6 @@ import (
 
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/pace"
-	"github.com/sealmq/sealmq/wire"
 )
 
 // RekeyOptions says how [Client.HandOverWith] and [Client.ReclaimMailboxesWith] go through the mailboxes.
@@ -69,18 +68,4 @@ func (o RekeyOptions) changeMailboxes(ctx context.Context, names []string, progr
 	})
 	slices.Sort(changed)
 	return changed, failure
-}
-
-// borrowMailbox is like [Client.mailbox], but remembers no further mailbox. The private keys of thousands would take
-// hundreds of megabytes.
-func (c *Client) borrowMailbox(name string) (*mailbox, error) {
-	if wire.CheckName(name) != nil {
-		return nil, errs.BadName(name)
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if b := c.boxes[name]; b != nil {
-		return b, nil
-	}
-	return newMailbox(c, name), nil
 }

@@ -14,6 +14,10 @@ import (
 type inbox struct {
 	name   string
 	reader atomic.Pointer[reader] // replaced when there are new keys
+
+	// A feed's inbox has no reader while the client has dropped the mailbox's keys; see [mailboxCache.lendReader].
+	feed *feed
+	id   [16]byte
 }
 
 // heldKey names a message among those of all mailboxes.
@@ -49,6 +53,23 @@ type incoming struct {
 	overdue bool                    // its handler is past the time limit
 
 	suspect bool // see isolate
+}
+
+// open is [reader.open] for the message. It fetches the keys of the mailbox if the client has dropped them.
+func (in *incoming) open(ctx context.Context) (*Message, *refusal) {
+	if r := in.from.reader.Load(); r != nil {
+		return r.open(ctx, in.d, in.i)
+	}
+	r, err := in.from.feed.loadReader(ctx, in.from, false)
+	if err == nil {
+		return r.open(ctx, in.d, in.i)
+	}
+	in.d.releaseItem()
+	e := errs.As(err)
+	if e.Retryable || ctx.Err() != nil {
+		return nil, newRefusal(e, wire.NackRelease, 0)
+	}
+	return nil, newRefusal(e, wire.NackRelease, joinPauseMost)
 }
 
 // isUnsettled reports whether the message is still the subscription's to settle.

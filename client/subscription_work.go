@@ -73,7 +73,7 @@ func (s *subscription) handleOne(in *incoming) {
 // openForHandler opens a message, and registers cancel to interrupt its handler. If no handler may have the message, it
 // returns it to the mailbox and reports false.
 func (s *subscription) openForHandler(in *incoming, cancel context.CancelCauseFunc) bool {
-	m, no := in.from.reader.Load().open(s.running, in.d, in.i)
+	m, no := in.open(s.running)
 	if no != nil {
 		s.refuseMessage(in, no)
 		return false
@@ -198,7 +198,7 @@ func (s *subscription) verdictForError(ctx context.Context, in *incoming, panick
 	case !explicit || with.Err != nil:
 		s.logAndReport("a handler failed", in, in.message, err)
 	}
-	v := nackFor(err, in.message.backoffCount(), delaysOf(in.from.reader.Load().known))
+	v := nackFor(err, in.message.backoffCount(), in.message.delays)
 	if errors.Is(err, errStillRunning) {
 		v.delayMillis = max(v.delayMillis, uint32(exitAllowance.Milliseconds()))
 	}

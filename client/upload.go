@@ -347,6 +347,7 @@ func (b *mailbox) forUpload(self *envelope.Identity) *mailbox {
 	defer b.mu.Unlock()
 	if b.uploads == nil || b.uploads.sendsAs != self {
 		b.uploads = newMailbox(b.c, b.name)
+		b.uploads.memory.newest = b.memory.recallRecord()
 		b.uploads.sendsAs, b.uploads.known = self, b.known
 	}
 	return b.uploads

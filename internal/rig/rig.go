@@ -21,6 +21,8 @@ type Rig struct {
 	// Fault is called with the wire type of each client request. It returns the wire code that replaces the node's
 	// reply, or 0. If done is set, the node still receives the request.
 	Fault func(principal string, request uint8) (code uint16, done bool)
+	// KeyCacheBytes, if set, is how many bytes of keys the clients that connect afterwards keep for idle mailboxes.
+	KeyCacheBytes int
 
 	ahead atomic.Int64
 

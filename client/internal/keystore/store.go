@@ -4,7 +4,7 @@
 // writes it, and reads it back before it returns. A [Ring] is never changed once other goroutines can see it.
 //
 // In a directory, a change holds a mutex for its mailbox and then the lock file; see storeLock. In a Storage, a
-// compare-and-swap replaces both. Store.mu guards only the cache, and is not held while keys are read or written.
+// compare-and-swap replaces both. The cache has its own lock, which is not held while keys are read or written.
 package keystore
 
 import (
@@ -16,7 +16,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -42,19 +41,12 @@ type Store struct {
 	former  atomic.Pointer[formerOpener] // may be nil
 	lock    storeLock
 
-	mu    sync.Mutex
-	rings map[[16]byte]*storedRing
-}
-
-type storedRing struct {
-	ring    *Ring // nil if there is no file
-	seen    os.FileInfo
-	checked time.Time
+	cache ringCache
 }
 
 // Open makes s use a directory, which it creates if necessary. If it may not create it, the store is empty.
 func (s *Store) Open(dir string) error {
-	s.dir, s.rings = dir, map[[16]byte]*storedRing{}
+	s.dir = dir
 	err := durable.MakeDir(dir)
 	if store.IsReadOnly(err) {
 		s.RefuseChanges(err)
@@ -93,9 +85,7 @@ func (s *Store) RefuseChanges(err error) { s.unmade = err }
 
 // Ring returns the keys of a mailbox, or nil if there are none. They may be up to CacheFor old.
 func (s *Store) Ring(mailbox [16]byte) (*Ring, error) {
-	s.mu.Lock()
-	known := s.rings[mailbox]
-	s.mu.Unlock()
+	known := s.cache.get(mailbox)
 	if known != nil && time.Since(known.checked) < CacheFor {
 		return known.ring, nil
 	}
@@ -111,9 +101,7 @@ func (s *Store) Look(mailbox [16]byte) (*Ring, error) {
 		return s.lookStored(mailbox)
 	}
 	now := time.Now()
-	s.mu.Lock()
-	known := s.rings[mailbox]
-	s.mu.Unlock()
+	known := s.cache.get(mailbox)
 	info, err := store.Stat(s.File(mailbox))
 	if err != nil {
 		return nil, fmt.Errorf("key store: %w", err)
@@ -124,9 +112,7 @@ func (s *Store) Look(mailbox [16]byte) (*Ring, error) {
 	} else if next.ring, next.seen, err = s.readRing(mailbox); err != nil {
 		return nil, err
 	}
-	s.mu.Lock()
-	s.rings[mailbox] = next
-	s.mu.Unlock()
+	s.cache.put(mailbox, next)
 	return next.ring, nil
 }
 
@@ -176,9 +162,7 @@ func (s *Store) Change(mailbox [16]byte, name string, edit func(*Ring) error) (*
 	if err != nil {
 		return nil, fmt.Errorf("key store: %w", err)
 	}
-	s.mu.Lock()
-	delete(s.rings, mailbox)
-	s.mu.Unlock()
+	s.cache.forget(mailbox)
 	return stored, nil
 }
 

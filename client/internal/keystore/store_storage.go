@@ -12,7 +12,7 @@ import (
 
 // OpenIn makes s use a Storage. Keyrings are sealed to the identity that BelongTo names before they are saved.
 func (s *Store) OpenIn(storage store.Storage) {
-	s.storage, s.rings = storage, map[[16]byte]*storedRing{}
+	s.storage = storage
 }
 
 // loadedRing is what a Storage has of a mailbox.
@@ -52,12 +52,10 @@ func (s *Store) lookStored(mailbox [16]byte) (*Ring, error) {
 	}); err != nil {
 		return nil, err
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if known := s.rings[mailbox]; known != nil && sameKeys(known.ring, next.ring) {
+	if known := s.cache.get(mailbox); known != nil && sameKeys(known.ring, next.ring) {
 		next.ring = known.ring // receivers take another pointer for other keys
 	}
-	s.rings[mailbox] = next
+	s.cache.put(mailbox, next)
 	return next.ring, nil
 }
 
@@ -101,8 +99,6 @@ func (s *Store) changeStored(mailbox [16]byte, name string, edit func(*Ring) err
 		stored = ring
 		return nil
 	})
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	delete(s.rings, mailbox)
+	s.cache.forget(mailbox)
 	return stored, err
 }

@@ -29,9 +29,9 @@
 // # Locks
 //
 // Hosts share no lock. The cluster's keyring and the key record change by compare-and-swap, and the loser looks again.
-// The key store locks a keyring while it is edited. Keeper.mu may be taken under that lock, and is never held during a
-// request, a file access or a call of the [Mailbox]. Renewer.turn is held during requests, and comes before Renewer.mu.
-// A view or a keyring never changes once it is shared.
+// The key store locks a keyring while it is edited. Keeper.mu and ChoiceMemory.mu may be taken under that lock, and are
+// never held during a request, a file access or a call of the [Mailbox]. Renewer.turn is held during requests, and
+// comes before Renewer.mu. A view or a keyring never changes once it is shared.
 //
 // # Invariants
 //

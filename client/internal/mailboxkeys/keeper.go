@@ -23,6 +23,8 @@ type Mailbox interface {
 	MarkOutdated(ref wire.MailboxRef)
 	// NewestRecord returns the newest key record that the client has seen or pinned, or nil.
 	NewestRecord() (*pinstore.Record, error)
+	// NoteCachedKeys reports that the result of [Keeper.CountCachedBytes] may have changed.
+	NoteCachedKeys()
 	// PinSelf pins the client's identity as the owner.
 	PinSelf()
 	// InheritLabels signs the labels again that a former key has signed.
@@ -32,8 +34,9 @@ type Mailbox interface {
 // Keeper holds the private keys of one mailbox, and renews them if the client owns it. It is safe for concurrent use.
 type Keeper struct {
 	*Owner
-	box  Mailbox
-	name string
+	box    Mailbox
+	name   string
+	memory *ChoiceMemory
 
 	checking transport.Flight[*View]
 	loading  transport.Flight[*keystore.Ring]
@@ -48,12 +51,21 @@ type Keeper struct {
 	checkedID [16]byte           // the mailbox that checkAt is about
 	checkedIn uint64             // the incarnation that checkAt is about
 	checkedBy *envelope.Identity // the identity that checkAt is about
-	chosen    *rememberedChoices
 }
 
 // NewKeeper returns the keeper of the mailbox with a name.
-func NewKeeper(owner *Owner, name string, box Mailbox) *Keeper {
-	return &Keeper{Owner: owner, box: box, name: name}
+func NewKeeper(owner *Owner, name string, box Mailbox, memory *ChoiceMemory) *Keeper {
+	return &Keeper{Owner: owner, box: box, name: name, memory: memory}
+}
+
+// CountCachedBytes returns about how much memory the cached keys take, with a view that has the public ones.
+func (k *Keeper) CountCachedBytes() int {
+	const viewBytes, epochBytes = 2200, 1400
+	bytes := k.cached.Load().CountBytes()
+	if known := k.box.CachedView(); known.HasKeys() {
+		bytes += viewBytes + len(known.Record.Epochs)*epochBytes
+	}
+	return bytes
 }
 
 func (k *Keeper) askLeader(ctx context.Context, m, reply wire.Message) error {

@@ -55,6 +55,7 @@ func (w *world) Principal() string            { return "ann" }
 func (w *world) Cluster() string              { return "" }
 func (w *world) Now() time.Time               { return w.now }
 func (w *world) Incarnation() uint64          { return 0 }
+func (w *world) NoteCachedKeys()              {}
 func (w *world) PinSelf()                     {}
 
 func (w *world) FetchView(context.Context) (*View, error) {
@@ -109,7 +110,7 @@ func (w *world) visitAfter(t *testing.T, pause time.Duration) {
 func (w *world) newKeeper() *Keeper {
 	keys := new(keystore.Store)
 	keys.OpenNowhere()
-	return NewKeeper(NewOwner(w, w, keys, slog.New(slog.DiscardHandler)), "box", w)
+	return NewKeeper(NewOwner(w, w, keys, slog.New(slog.DiscardHandler)), "box", w, new(ChoiceMemory))
 }
 
 func (w *world) openRing() *keystore.Ring {

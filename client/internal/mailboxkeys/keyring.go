@@ -246,6 +246,7 @@ func (k *Keeper) changeRing(ctx context.Context, known *View, edit func(*keystor
 func (k *Keeper) cacheRing(known *View, kept *fetchedRing, ring *keystore.Ring) {
 	k.cached.Store(ring)
 	k.cachedIn.Store(known.Incarnation)
+	k.box.NoteCachedKeys()
 	k.RememberChoices(ring.Mailbox, ring.Choices)
 	if kept.local != nil && bytes.Equal(kept.local.Marshal(), ring.Marshal()) {
 		return

@@ -3,6 +3,7 @@ package mailboxkeys
 import (
 	"context"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
@@ -190,7 +191,13 @@ func (k *Keeper) gatherChoices(known *View, ring *keystore.Ring) keystore.Choice
 	return k.RememberChoices(known.Ref.ID, noted)
 }
 
-// rememberedChoices outlast an older keyring from the nodes, on a host that cannot write its key store.
+// ChoiceMemory has the choices that a process has seen for a mailbox. They outlast a [Keeper], and an older keyring
+// from the nodes on a host that cannot write its key store.
+type ChoiceMemory struct {
+	mu     sync.Mutex
+	chosen *rememberedChoices // may be nil
+}
+
 type rememberedChoices struct {
 	mailbox [16]byte
 	choices keystore.Choices
@@ -199,13 +206,13 @@ type rememberedChoices struct {
 
 // RememberChoices merges choices with those that this process has seen, and returns the result.
 func (k *Keeper) RememberChoices(id [16]byte, noted keystore.Choices) keystore.Choices {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.chosen != nil && k.chosen.mailbox == id {
-		noted = noted.With(k.chosen.choices)
-		k.chosen.choices = noted.Shared()
+	k.memory.mu.Lock()
+	defer k.memory.mu.Unlock()
+	if k.memory.chosen != nil && k.memory.chosen.mailbox == id {
+		noted = noted.With(k.memory.chosen.choices)
+		k.memory.chosen.choices = noted.Shared()
 	} else if shared := noted.Shared(); shared != (keystore.Choices{}) {
-		k.chosen = &rememberedChoices{mailbox: id, choices: shared}
+		k.memory.chosen = &rememberedChoices{mailbox: id, choices: shared}
 	}
 	return noted
 }
@@ -213,29 +220,30 @@ func (k *Keeper) RememberChoices(id [16]byte, noted keystore.Choices) keystore.C
 // rememberStoredChoices reads the key store's note once in CheckEvery. It does not ask the nodes, because they can make
 // every LoadRing fail while receiving goes on.
 func (k *Keeper) rememberStoredChoices(id [16]byte) {
-	k.mu.Lock()
-	fresh := k.chosen != nil && k.chosen.mailbox == id && time.Since(k.chosen.readAt) < CheckEvery
-	k.mu.Unlock()
+	k.memory.mu.Lock()
+	chosen := k.memory.chosen
+	fresh := chosen != nil && chosen.mailbox == id && time.Since(chosen.readAt) < CheckEvery
+	k.memory.mu.Unlock()
 	if fresh {
 		return
 	}
 	ring, err := k.store.Look(id)
 	k.warnUnnoted(err)
 	noted := ring.Noted().Shared()
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.chosen != nil && k.chosen.mailbox == id {
-		noted = noted.With(k.chosen.choices)
+	k.memory.mu.Lock()
+	defer k.memory.mu.Unlock()
+	if k.memory.chosen != nil && k.memory.chosen.mailbox == id {
+		noted = noted.With(k.memory.chosen.choices)
 	}
-	k.chosen = &rememberedChoices{id, noted, time.Now()}
+	k.memory.chosen = &rememberedChoices{id, noted, time.Now()}
 }
 
 // recallChoices returns the choices that this process has seen for a mailbox.
 func (k *Keeper) recallChoices(id [16]byte) keystore.Choices {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.chosen == nil || k.chosen.mailbox != id {
+	k.memory.mu.Lock()
+	defer k.memory.mu.Unlock()
+	if k.memory.chosen == nil || k.memory.chosen.mailbox != id {
 		return keystore.Choices{}
 	}
-	return k.chosen.choices
+	return k.memory.chosen.choices
 }
