@@ -29,7 +29,7 @@ class Pool<T> {
   delete(member: T): void {
     const place = this.#places.get(member)
     if (place === undefined) return
-    const last = this.#members.pop()!
+    const last = this.#members.pop() as T
     if (last !== member) {
       this.#members[place] = last
       this.#places.set(last, place)
@@ -62,7 +62,7 @@ export class MailboxCache<Ends> {
     const entry = this.#entries.get(name)
     const box = entry?.box.deref() ?? this.#addMailbox(name, entry?.memory ?? {})
     if (!this.#kept.has(box)) this.#keepMailbox(box)
-    return this.#ends.get(box)!
+    return this.#ends.get(box) as Ends
   }
 
   /** Notes how many private keys a mailbox has in memory. */
@@ -92,7 +92,7 @@ export class MailboxCache<Ends> {
   }
 
   #dropMailbox(box: Mailbox): void {
-    if (this.#heavy.has(box)) this.#bytes -= this.#weights.get(box)!
+    if (this.#heavy.has(box)) this.#bytes -= this.#weights.get(box) ?? 0
     this.#heavy.delete(box)
     this.#kept.delete(box)
   }
