@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import socket
+import threading
 from collections.abc import AsyncIterable
 from typing import Any, cast
 
@@ -17,7 +18,17 @@ _NEXT_ADDRESS_AFTER = 0.25
 """How long one address of a host is tried alone, as in RFC 8305."""
 
 
-class Connection(asyncio.Protocol):
+class _ReadBuffer(threading.local):
+    """The connections of a thread share it. Without it, asyncio maps and unmaps 256 KiB for each read."""
+
+    def __init__(self) -> None:
+        self.view = memoryview(bytearray(256 << 10))
+
+
+_read_buffer = _ReadBuffer()
+
+
+class Connection(asyncio.BufferedProtocol):
     _transport: asyncio.Transport
     _socket: socket.socket
 
@@ -37,13 +48,16 @@ class Connection(asyncio.Protocol):
         self._transport = cast(asyncio.Transport, transport)
         self._socket = transport.get_extra_info("socket")
 
-    def data_received(self, data: bytes) -> None:
+    def get_buffer(self, sizehint: int) -> memoryview:
+        return _read_buffer.view
+
+    def buffer_updated(self, nbytes: int) -> None:
         try:
-            self.answer.feed(data)
+            self.answer.feed(bytes(_read_buffer.view[:nbytes]))
         except ConnectionError as error:
             self._fail(error)
             return
-        self._unread_bytes += len(data)
+        self._unread_bytes += nbytes
         if self._unread_bytes > _MAX_UNREAD_BYTES:
             self._transport.pause_reading()
         self._wake_reader()
