@@ -186,6 +186,8 @@ SLOW_INSERT = "ask(\"INSERT INTO shop_note (text) SELECT 'late' FROM pg_sleep(60
 
 @pytest.mark.parametrize("has_pooler", [False, True])
 def test_no_statement_outlives_the_time_limit(jobs, has_pooler):
+    if has_pooler:  # The page advises this, and a busy pooler can lose a cancellation.
+        jobs.project.database.execute(f"ALTER DATABASE {jobs.project.name} SET client_connection_check_interval = '1s'")
     jobs.start(route_through_pooler() if has_pooler else "", "--time-limit 2 --grace 600")
     # The process outlives the limit by at least a second, in which these jobs could commit.
     sources = [
