@@ -40,6 +40,7 @@ func runsNode(args []string) bool {
 }
 
 func main() {
+	process.PostponeCollection()
 	process.CrashWithSignal() // exit code 2 would say that nothing was done, and keep a node from being started again
 	// Without a handler for SIGPIPE, writing to a closed stdout would end the program. With one, the write returns an
 	// error, and `recv` can give its message back.
