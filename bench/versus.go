@@ -289,6 +289,9 @@ func ratioOf(r VersusRow) string {
 		digits = 2
 	}
 	ratio := r.medianRound().Ratio
+	if ratio < 0.05 {
+		return fmt.Sprintf("%.3f x (%.3f to %.3f)", ratio, r.RatioMin, r.RatioMax)
+	}
 	if ratio < 2 { // Near 1, a rounded ratio could hide which side is better.
 		return fmt.Sprintf("%.2f x (%.2f to %.2f)", ratio, r.RatioMin, r.RatioMax)
 	}
