@@ -143,6 +143,25 @@ def test_the_status_names_each_trouble(project, mq):
     assert "has no worker" in read_status(project)[1]
 
 
+def test_the_status_names_due_tasks_of_a_queue_that_was_removed(project):
+    enqueue(project, "echo.enqueue(1)", "echo.enqueue(2)")
+    project.database.execute("UPDATE sealmq_task SET due_at = due_at - interval '6 minutes'")
+    assert "no queue of the settings" not in read_status(project)[1]
+    project.configure("TASKS['default']['OPTIONS']['PREFIX'] = 'store.'")
+    assert "Due tasks wait in shop.default, which is no queue of the settings: 2." in read_status(project)[1]
+
+
+def test_empty_queues_take_any_name_in_one_mailbox(project, mq):
+    project.configure("TASKS['default']['QUEUES'] = []")
+    names = ["default", "Mails / я"]
+    ids = enqueue(project, *(f"note_queue.using(queue_name={name!r}).enqueue()" for name in names))
+    assert "all queues share the mailbox shop.default" in project.refuse("sealmq_worker default")
+    project.start_worker(BOX)
+    eventually(lambda: project.list_states() == ["successful"] * 2)
+    assert sorted(project.list_notes()) == sorted(names)
+    project.execute(f"{IMPORTS}assert [backend.get_result(id).task.queue_name for id in {ids}] == {names}")
+
+
 def test_a_time_limit_is_an_error_and_an_interruption_is_no_attempt(project, mq):
     def end_attempt(flags, end=None):
         """Return the record of a new task. Its worker has one second to write that, so the callers try again."""
@@ -168,6 +187,7 @@ result = backend.get_result({project.ask("SELECT id FROM sealmq_task").hex!r})
 assert [error.exception_class for error in result.errors] == [errors.TimeLimitExceeded, errors.DeadLetter]
 assert result.attempts == 1
 """)
+    assert "DeadLetter after sealmq.django.errors.TimeLimitExceeded" in read_status(project)[1]
 
 
 def test_a_far_task_hops_for_half_the_ttl_of_its_mailbox(project, mq):

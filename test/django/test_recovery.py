@@ -65,7 +65,7 @@ def test_a_restored_database_resends_its_tasks_and_refuses_later_ones(project, m
 def test_a_move_sends_only_the_unfinished_tasks(project, mq):
     mq.ensure_mailbox(BOX, failures=1)
     (project.directory / "broken").touch()
-    relay, worker = project.start_relay(), project.start_worker("--no-relay")
+    relay, worker = project.start("python manage.py sealmq_outbox relay --keep 30d"), project.start_worker("--no-relay")
     enqueue(project, "bill.enqueue(1)", "fail_while_broken.enqueue('')")
     eventually(lambda: project.list_states() == ["successful", "dead"])
     stop(worker)
@@ -81,17 +81,21 @@ def test_a_move_sends_only_the_unfinished_tasks(project, mq):
     with Cluster() as cluster:
         other = cluster.connect("store", owns=["shop.>"])
         project.environment["SEALMQ_CREDENTIALS"] = cluster.add_service("store").read_text()
-        project.start_worker()
+        worker = project.start_worker()
         eventually(lambda: "sealmq_resend" in project.attempt("python manage.py sealmq_outbox status").stdout)
         output = project.refuse("sealmq_resend")
         assert f"cannot send {pruned} (shop.fates.bill): the outbox has no row" in output
         assert f"cannot send {sealed} (shop.fates.bill): its row is encrypted" in output
-        assert "--former-credentials FILE" in output
+        assert "sealmq_worker --former-credentials FILE" in output
         eventually(lambda: list_invoices(project) == [1, 5])
-        project.start("python manage.py sealmq_outbox relay --former-credentials former.creds")
+        stop(worker)
+        assert "identity.key" in project.refuse("sealmq_worker --former-credentials manage.py")
+        assert "no effect" in project.refuse("sealmq_worker --no-relay --former-credentials former.creds")
+        project.start_worker("--former-credentials former.creds")
         eventually(lambda: list_invoices(project) == [1, 2, 5] and is_empty(other, BOX))
         eventually(lambda: project.attempt("python manage.py sealmq_outbox status").returncode == 0)
         assert project.list_notes() == [] and project.list_states()[1] == "dead"
+        assert project.ask("SELECT history -> 'flags' -> 'keep_ns' FROM sealmq.outbox_state") == 30 * 86400 * 10**9
 
 
 def test_a_copy_waits_while_the_first_runs_even_in_a_frozen_worker(project, mq):

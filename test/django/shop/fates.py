@@ -46,6 +46,11 @@ def wait_for_file(context: TaskContext) -> None:
         time.sleep(0.05)
 
 
+@task(takes_context=True)
+def note_queue(context: TaskContext) -> None:
+    Note.objects.create(text=context.task_result.task.queue_name)
+
+
 @task
 def kill_worker() -> None:
     os._exit(1)

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import logging
 import traceback
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from django.conf import settings
+
+from .errors import DeadLetter
 
 _HEADING = "Traceback (most recent call last):\n"
 _MAX_FRAMES = 50
@@ -25,6 +27,12 @@ def describe_fate(kind: type[Exception], stack: str = "", detail: str = "") -> d
     path = _name_class(kind)
     text = f"{_HEADING if stack else ''}{stack}{path}: {kind.__doc__} {detail}".rstrip()
     return {"exception_class_path": path, "traceback": _fit_text(text + "\n")}
+
+
+def name_last_error(stored: Sequence[Mapping[str, str]]) -> str:
+    """Return the class of a record's last error. DeadLetter alone would hide the time limit or the crash before it."""
+    paths = [error["exception_class_path"] for error in stored[-2:]]
+    return " after ".join(reversed(paths)) if paths[-1:] == [_name_class(DeadLetter)] else "".join(paths[-1:])
 
 
 def make_printable(text: str) -> str:

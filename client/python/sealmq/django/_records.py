@@ -25,7 +25,7 @@ from ._frames import describe_fate, make_printable
 from ._sql import run_sql
 from ._task_message import NO_DATABASE, TaskCall, is_identifier, limit_delay, limit_time
 
-_MAX_PATH_LENGTH = 500
+_MAX_NAME_LENGTH = 500
 _SHORTEST_HOP = 30
 """This is half the lowest TTL that a mailbox can have."""
 
@@ -54,10 +54,10 @@ _IS_OWN_RUN = "id = %(id)s::uuid AND state = 'running' AND worker_ids ->> -1 = %
 _IDENTITY = "(SELECT replace(identity::text, '-', '') FROM sealmq_database)"
 
 _INSERT = """INSERT INTO sealmq_task (id, path, mailbox, state, priority, enqueued_at, run_after, due_at, finished_at,
-    changed_at, attempts, worker_ids, errors, wants_retry, inbox_key)
+    changed_at, attempts, worker_ids, errors, wants_retry, inbox_key, queue)
 VALUES (%(id)s::uuid, %(path)s, %(mailbox)s, %(state)s, %(priority)s, %(enqueued_at)s, %(run_after)s,
     clock_timestamp() + %(delay)s, CASE WHEN %(is_undone)s THEN now() END, clock_timestamp(), 0, '[]',
-    %(error)s::jsonb, false, %(inbox_key)s)"""
+    %(error)s::jsonb, false, %(inbox_key)s, %(queue)s)"""
 
 # The commit need not wait for the disk, because a crash that undoes it only forgets an attempt.
 _START = f"""UPDATE sealmq_task SET state = 'running', attempts = attempts + 1, wants_retry = false,
@@ -138,8 +138,9 @@ def adopt_call(db: Any, call: TaskCall, message: Contents) -> tuple[str, str]:
 def _list_values(call: TaskCall, mailbox: str) -> dict[str, object]:
     return {
         "id": call.id,
-        "path": make_printable(call.task[:_MAX_PATH_LENGTH]),
+        "path": make_printable(call.task[:_MAX_NAME_LENGTH]),
         "mailbox": mailbox,
+        "queue": call.queue and make_printable(call.queue[:_MAX_NAME_LENGTH]),
         "state": "ready",
         "is_undone": False,
         "priority": min(max(int(call.priority), -100), 100),

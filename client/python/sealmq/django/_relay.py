@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 import logging
+import re
 import socket
 import subprocess
 import threading
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from typing import Any
 
 from django.core.exceptions import ImproperlyConfigured
 
-from .._errors import SealMQError
+from .._errors import SealMQError, make_config_error
 from .._forks import keep_from_forks
 from .._program import find_program
 from ._address import build_relay_environment
@@ -20,18 +22,34 @@ from ._settings import read_settings
 
 _log = logging.getLogger("sealmq")
 
+FORMER_CREDENTIALS_HINT = "Name that service's credentials file, or id/you/identity.key in the directory of sealmq dev"
+
 _MAX_CONNECTIONS = 2
 _MIN_PAUSE, _MAX_PAUSE = 1.0, 30.0
 _STOP_SECONDS = 8.0
 """The relay gives its last batches five seconds."""
 
 
+def check_former_credentials(paths: Sequence[str]) -> None:
+    """Raise ConfigError for a file that would keep the relay from starting. Without input, a relay stops at once."""
+    with suppress(ImproperlyConfigured, OSError):  # The supervisor reports the relay's other troubles.
+        options: Any = {"env": build_relay_environment(_MAX_CONNECTIONS), "capture_output": True, "text": True}
+        errors = subprocess.run(_build_command(paths), stdin=subprocess.DEVNULL, **options).stderr
+        if refusal := re.search("--former-credentials: .*", errors):
+            raise make_config_error(refusal[0], FORMER_CREDENTIALS_HINT)
+
+
+def _build_command(former_credentials: Sequence[str]) -> list[str]:
+    flags = [f"--schema={read_settings().schema}", *(f"--former-credentials={path}" for path in former_credentials)]
+    return [find_program(None), "outbox", "relay", "--embedded", *flags]
+
+
 @contextmanager
-def running_relay() -> Iterator[None]:
+def running_relay(former_credentials: Sequence[str]) -> Iterator[None]:
     """The relay stops when its standard input closes, so also if this process is killed."""
     ours, theirs = socket.socketpair()
     keep_from_forks(ours)
-    supervisor = _Supervisor(theirs)
+    supervisor = _Supervisor(theirs, former_credentials)
     thread = threading.Thread(target=supervisor.run, name="sealmq-relay", daemon=True)
     with ours, theirs:
         thread.start()
@@ -46,8 +64,9 @@ def running_relay() -> Iterator[None]:
 
 
 class _Supervisor:
-    def __init__(self, lifeline: socket.socket) -> None:
+    def __init__(self, lifeline: socket.socket, former_credentials: Sequence[str]) -> None:
         self._lifeline = lifeline
+        self._former_credentials = former_credentials
         self.is_stopping = threading.Event()
         self.process: subprocess.Popen[bytes] | None = None
 
@@ -70,7 +89,7 @@ class _Supervisor:
         """Return why it has ended. It writes its own log to standard error."""
         try:
             self.process = subprocess.Popen(
-                [find_program(None), "outbox", "relay", "--embedded", f"--schema={read_settings().schema}"],
+                _build_command(self._former_credentials),
                 env=build_relay_environment(_MAX_CONNECTIONS),
                 stdin=self._lifeline.fileno(),
                 stdout=subprocess.DEVNULL,

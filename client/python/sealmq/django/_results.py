@@ -61,7 +61,7 @@ def build_result(queues: Queues, record: TaskRecord) -> Result:
         task = find_task(record.path)
     except (ImportError, LookupError) as error:
         raise TaskResultDoesNotExist(f"{record.id.hex} has a record, but its task is unknown here: {error}") from error
-    name = next(name for name, mailbox in queues.mailbox_by_name.items() if mailbox == record.mailbox)
+    name = queues.find_name(record.mailbox, record.queue)
     result = Result(
         task=replace(
             task, backend=queues.backend, queue_name=name, priority=record.priority, run_after=record.run_after

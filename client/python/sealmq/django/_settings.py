@@ -4,17 +4,19 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any
 
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
+from django.core.management.base import CommandError
 from django.utils.module_loading import import_string
 
 BACKEND = "sealmq.django.tasks.Backend"
 
+_DEFAULT_QUEUE = "default"
 _MAILBOX = re.compile(r"([a-z0-9][a-z0-9_-]*\.)*[a-z0-9][a-z0-9_-]*")
 _MAX_MAILBOX_LENGTH = 255
 _MIN_TTL, _DEFAULT_TTL = timedelta(minutes=1), timedelta(days=14)
@@ -63,6 +65,17 @@ class Queues:
     has_records: bool
     """Whether `enqueue` adds a record. A worker always keeps them."""
     has_return_values: bool
+    takes_any_name: bool
+    """Whether QUEUES is empty. No worker could know all names, so the queues then share the default one's mailbox."""
+
+    def find_mailbox(self, name: str) -> str:
+        return self.mailbox_by_name[_DEFAULT_QUEUE if self.takes_any_name else name]
+
+    def find_name(self, mailbox: str, stated: str | None) -> str:
+        """Return the queue of a task in this mailbox, whose message or record may state one."""
+        if self.takes_any_name and stated is not None:
+            return stated
+        return next(name for name, known in self.mailbox_by_name.items() if known == mailbox)
 
 
 def read_settings() -> Settings:
@@ -102,9 +115,9 @@ def read_queues(backend: str) -> Queues:
     options = _check_types(f"{place}['OPTIONS']", entry.get("OPTIONS", {}), _TYPE_BY_OPTION)
     if "PREFIX" not in options:
         raise ImproperlyConfigured(f"{place}['OPTIONS'] needs PREFIX, the start of its mailboxes' names, like 'shop.'")
-    names = entry.get("QUEUES", ["default"])
-    if not names or isinstance(names, str):
-        raise ImproperlyConfigured(f"{place}['QUEUES'] must list the queues, because the worker creates each")
+    names = entry.get("QUEUES", [_DEFAULT_QUEUE])
+    if names is None or isinstance(names, str):
+        raise ImproperlyConfigured(f"{place}['QUEUES'] must be a list of names")
     ttl = options.get("TTL", _DEFAULT_TTL)
     if ttl < _MIN_TTL:
         raise ImproperlyConfigured(f"{place}['OPTIONS']['TTL'] must be at least a minute")
@@ -114,16 +127,31 @@ def read_queues(backend: str) -> Queues:
     has_records, has_return_values = options.get("RECORDS", True), options.get("RETURN_VALUES", False)
     if has_return_values and not has_records:
         raise ImproperlyConfigured(f"{place}['OPTIONS'] cannot have RETURN_VALUES without RECORDS")
-    mailboxes = {name: f"{options['PREFIX']}{name}" for name in names}
+    mailboxes = {name: f"{options['PREFIX']}{name}" for name in names or [_DEFAULT_QUEUE]}
     for name, mailbox in mailboxes.items():
         check_mailbox(mailbox, f"the queue {name!r} of {place}")
-    return Queues(backend, mailboxes, frozenset(options.get("SENDERS", ())), ttl, keep, has_records, has_return_values)
+    senders = frozenset(options.get("SENDERS", ()))
+    return Queues(backend, mailboxes, senders, ttl, keep, has_records, has_return_values, takes_any_name=not names)
 
 
 def map_queues() -> dict[str, Queues]:
     """Return the backend of each mailbox that is a queue."""
     backends = map(read_queues, list_backends())
     return {mailbox: queues for queues in backends for mailbox in queues.mailbox_by_name.values()}
+
+
+def choose_mailboxes(names: Collection[str]) -> list[str]:
+    """Return the mailboxes for a command's names of queues and mailboxes, or raise CommandError."""
+    names_by_mailbox, hint = {mailbox: {mailbox} for mailbox in read_settings().handlers}, ""
+    for mailbox, queues in map_queues().items():
+        if queues.takes_any_name:
+            names_by_mailbox[mailbox] = {mailbox}
+            hint = f". With an empty QUEUES, all queues share the mailbox {mailbox}. List them to keep them apart"
+        else:
+            names_by_mailbox[mailbox] = {mailbox, queues.find_name(mailbox, None)}
+    if unknown := sorted(set(names).difference(*names_by_mailbox.values())):
+        raise CommandError(f"the settings have no queue and no handler for {unknown[0]!r}{hint}")
+    return [mailbox for mailbox, known in names_by_mailbox.items() if not names or known.intersection(names)]
 
 
 def parse_duration(text: str) -> timedelta:

@@ -45,12 +45,23 @@ class TaskCall:
     run_after: datetime | None
     database: str | None
     """The identity of the database with the task's record. Messages of 0.7.0 and handmade ones have none."""
+    queue: str | None
+    """The queue's name, if its mailbox does not tell it."""
 
 
-def build_call(result: TaskResult) -> TaskCall:
+def build_call(result: TaskResult, names_queue: bool) -> TaskCall:
     task = result.task
-    times = result.enqueued_at, task.run_after
-    return TaskCall(result.id, task.module_path, result.args, result.kwargs, int(task.priority), *times, NO_DATABASE)
+    return TaskCall(
+        id=result.id,
+        task=task.module_path,
+        args=result.args,
+        kwargs=result.kwargs,
+        priority=int(task.priority),
+        enqueued_at=result.enqueued_at,
+        run_after=task.run_after,
+        database=NO_DATABASE,
+        queue=str(task.queue_name) if names_queue else None,
+    )
 
 
 def encode_call(call: TaskCall) -> bytes:
@@ -66,6 +77,7 @@ def encode_call(call: TaskCall) -> bytes:
             "priority": call.priority,
             "enqueued_at": call.enqueued_at.isoformat(),
             "run_after": call.run_after and call.run_after.isoformat(),
+            **({} if call.queue is None else {"queue": call.queue}),
         },
         separators=(",", ":"),
         ensure_ascii=False,
@@ -95,13 +107,14 @@ def decode_call(message: Contents) -> TaskCall:
         fields = message.json()
         types = {"id": str, "task": str, "args": list, "kwargs": dict, "priority": int}
         if all(isinstance(fields[name], kind) for name, kind in types.items()):
-            run_after, database = fields["run_after"], fields.get("database")
+            run_after, database, queue = fields["run_after"], fields.get("database"), fields.get("queue")
             if database is None or (is_identifier(database) and is_identifier(fields["id"])):
                 return TaskCall(
                     **{name: fields[name] for name in types},
                     enqueued_at=datetime.fromisoformat(fields["enqueued_at"]),
                     run_after=None if run_after is None else datetime.fromisoformat(run_after),
                     database=database,
+                    queue=queue if isinstance(queue, str) else None,
                 )
     except KeyError, RecursionError, TypeError, ValueError:
         pass  # Their texts can quote the body.

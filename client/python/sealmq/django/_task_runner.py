@@ -1,4 +1,4 @@
-"""Runs the tasks of one queue."""
+"""Runs the tasks of one backend."""
 
 from __future__ import annotations
 
@@ -46,9 +46,8 @@ _LONGEST_POSTPONEMENT = 20
 
 
 class TaskRunner:
-    def __init__(self, queues: Queues, name: str, service: str) -> None:
+    def __init__(self, queues: Queues, service: str) -> None:
         self._queues = queues
-        self._name = name
         self.senders = queues.senders | {service}
 
     def handle_message(self, message: Message) -> None:
@@ -89,7 +88,7 @@ class TaskRunner:
                 attempt = attempt or _records.start_attempt(db, record_id, presence.id)
                 is_suspect = attempt is None and _records.has_lost_workers_twice(db, record_id)
             if attempt:
-                _Run(self._queues, self._name, call, claim, record_id, attempt).perform(message)
+                _Run(self._queues, call, claim, record_id, attempt).perform(message)
             elif is_suspect:  # A postponement would tell the cluster that a poison message has done no harm.
                 time.sleep(_SUSPECT_SECONDS)
                 message.nack(release=True)
@@ -125,11 +124,8 @@ class _Superseded(Exception):
 class _Run:
     """One attempt, with Django's signals. An error of their receivers is logged, and does not repeat the task."""
 
-    def __init__(
-        self, queues: Queues, name: str, call: TaskCall, claim: Claim, record_id: str, attempt: _records.Attempt
-    ) -> None:
+    def __init__(self, queues: Queues, call: TaskCall, claim: Claim, record_id: str, attempt: _records.Attempt) -> None:
         self._queues = queues
-        self._name = name
         self._call = call
         self._claim = claim
         self._record_id = record_id
@@ -142,7 +138,7 @@ class _Run:
 
     def perform(self, message: Message) -> None:
         try:
-            self._result = self._prepare_result()
+            self._result = self._prepare_result(message.mailbox)
             with refusing_open_transactions():
                 task_started.send_robust(Backend, task_result=self._result)
                 if getattr(self._result.task.func, "sealmq_once", False):
@@ -159,13 +155,11 @@ class _Run:
         set_fields(self._result, status=TaskResultStatus.SUCCESSFUL, finished_at=timezone.now())
         task_finished.send_robust(Backend, task_result=self._result)
 
-    def _prepare_result(self) -> Result:
+    def _prepare_result(self, mailbox: str) -> Result:
         call, attempt, backend = self._call, self._attempt, self._queues.backend
-        task = find_task(call.task)
+        task, name = find_task(call.task), self._queues.find_name(mailbox, call.queue)
         try:
-            task = replace(
-                task, backend=backend, queue_name=self._name, priority=call.priority, run_after=call.run_after
-            )
+            task = replace(task, backend=backend, queue_name=name, priority=call.priority, run_after=call.run_after)
         except InvalidTask as error:
             raise NeverAgain(str(error)) from None
         return Result(

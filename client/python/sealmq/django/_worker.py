@@ -30,7 +30,6 @@ class Source:
 
     mailbox: str
     handler: Callable[[Message], object]
-    queue: str | None = None
     ttl: timedelta | None = None
     senders: frozenset[str] | None = None
 
@@ -44,9 +43,9 @@ def list_sources() -> list[Source]:
         # The name comes from the credentials, because a node could claim another owner for a mailbox.
         service = json.loads(read_output("--output=json", "id", "show", environment=build_environment()))["name"]
         for queues in map(read_queues, backends):
-            for name, mailbox in queues.mailbox_by_name.items():
-                runner = TaskRunner(queues, name, service)
-                sources.append(Source(mailbox, runner.handle_message, name, queues.ttl, runner.senders))
+            runner = TaskRunner(queues, service)
+            for mailbox in queues.mailbox_by_name.values():
+                sources.append(Source(mailbox, runner.handle_message, queues.ttl, runner.senders))
     return sources
 
 

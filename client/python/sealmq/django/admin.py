@@ -11,6 +11,7 @@ from django.utils.html import format_html_join
 from django.utils.safestring import mark_safe
 
 from . import _records
+from ._frames import name_last_error
 from ._settings import map_queues, read_settings
 from ._task_message import is_identifier
 from .models import TaskRecord
@@ -71,7 +72,7 @@ class TaskAdmin(admin.ModelAdmin):
 
     @admin.display(description="last error")
     def show_last_error(self, record: TaskRecord) -> str | None:
-        return record.errors[-1]["exception_class_path"].rpartition(".")[2] if record.errors else None
+        return " ".join(word.rpartition(".")[2] for word in name_last_error(record.errors).split()) or None
 
     @admin.display(description="errors, newest first")
     def show_errors(self, record: TaskRecord) -> Any:

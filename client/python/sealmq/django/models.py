@@ -32,6 +32,8 @@ class TaskRecord(models.Model):
     id = models.UUIDField(primary_key=True)
     path = models.TextField("task")
     mailbox = models.TextField()
+    # It is set only if the backend's queues share one mailbox.
+    queue = models.TextField(null=True)
     state = models.CharField(max_length=10, choices=State.choices)
     priority = models.SmallIntegerField()
     enqueued_at = models.DateTimeField()

@@ -78,7 +78,7 @@ class Backend(BaseTaskBackend):
             raise InvalidTask(f"No worker would run it, because {error}.") from None
         refuse_other_transaction()
         chosen, queues = read_settings(), read_queues(self.alias)
-        db, mailbox = connections[chosen.database], queues.mailbox_by_name[task.queue_name]
+        db, mailbox = connections[chosen.database], queues.find_mailbox(task.queue_name)
         with _refusing_arguments():
             result = Result(
                 task=task,
@@ -94,7 +94,7 @@ class Backend(BaseTaskBackend):
                 errors=[],
                 worker_ids=[],
             )
-            call = build_call(result)
+            call = build_call(result, queues.takes_any_name)
             body = encode_call(call)
             prepare_row(call, mailbox, body, 0)
         # Any exception in this block marks the caller's transaction for a rollback, so all checks come before it.

@@ -62,6 +62,7 @@ class Migration(migrations.Migration):
                 ("id", models.UUIDField(primary_key=True, serialize=False)),
                 ("path", models.TextField(verbose_name="task")),
                 ("mailbox", models.TextField()),
+                ("queue", models.TextField(null=True)),
                 (
                     "state",
                     models.CharField(

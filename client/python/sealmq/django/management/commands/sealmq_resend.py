@@ -12,6 +12,7 @@ from django.db import Error, connections
 from sealmq.django._address import name_command
 from sealmq.django._outbox_commands import run_outbox_command
 from sealmq.django._records import resend_task
+from sealmq.django._relay import FORMER_CREDENTIALS_HINT
 from sealmq.django._settings import map_queues, read_settings
 from sealmq.django._sql import explain_failure, run_sql
 
@@ -89,9 +90,9 @@ class Command(BaseCommand):
             )
         if outcomes["unreadable"]:
             hints.append(
-                f"Tasks that wait for the former service's key: {outcomes['unreadable']}. Run the following until they "
-                "are sent. If you have a separate relay, add the flag to that instead:\n  "
-                f"{name_command('sealmq_outbox')} relay --former-credentials FILE"
+                f"Tasks that wait for the former service's key: {outcomes['unreadable']}. Until they are sent, run "
+                "the workers as follows. If you have a separate relay, add the flag to that instead:\n  "
+                f"{name_command('sealmq_worker')} --former-credentials FILE\n{FORMER_CREDENTIALS_HINT}."
             )
         return hints
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from argparse import ArgumentParser
 from collections.abc import Iterator
 from datetime import timedelta
@@ -11,10 +12,10 @@ from django.core.management.base import BaseCommand, CommandError
 from django.db import Error, connections
 
 from sealmq.django._address import name_command
-from sealmq.django._frames import make_printable
+from sealmq.django._frames import make_printable, name_last_error
 from sealmq.django._outbox_commands import run_outbox_command
 from sealmq.django._records import IS_WORKER_ALIVE, IS_WORKER_HEARD
-from sealmq.django._settings import map_queues, read_settings
+from sealmq.django._settings import choose_mailboxes, map_queues, read_settings
 from sealmq.django._sql import explain_failure, run_sql
 
 _EXIT_FINDINGS = 11
@@ -35,8 +36,11 @@ _COUNT_TASKS = f"""SELECT state, count(*), count(*) FILTER (WHERE CASE state
 FROM sealmq_task WHERE mailbox = %(mailbox)s AND state IN ('ready', 'running', 'dead', 'lost', 'undone')
 GROUP BY state"""
 
-_LIST_TASKS = f"""SELECT replace(id::text, '-', ''), path, errors -> -1 ->> 'exception_class_path' FROM sealmq_task
+_LIST_TASKS = f"""SELECT replace(id::text, '-', ''), path, errors::text FROM sealmq_task
 WHERE mailbox = %(mailbox)s AND state = %(state)s ORDER BY changed_at DESC LIMIT {_MAX_NAMED}"""
+
+_COUNT_STRANDED = """SELECT mailbox, count(*) FROM sealmq_task
+WHERE state = 'ready' AND due_at < now() - %(max_age)s AND mailbox <> ALL (%(known)s::text[]) GROUP BY 1 ORDER BY 1"""
 
 _CANCEL_HINT = "in the admin, or with sealmq.django.tasks.cancel(ID)"
 
@@ -55,9 +59,12 @@ class Command(BaseCommand):
         if not 1 <= options["max_age"] <= _MAX_AGE_LIMIT:
             raise CommandError(f"--max-age must be 1 to {_MAX_AGE_LIMIT} seconds")
         db, findings = connections[read_settings().database], list[str]()
+        max_age = timedelta(seconds=options["max_age"])
         try:
-            for mailbox in _choose_mailboxes(set(options["names"])):
-                findings += self._check_mailbox(db, mailbox, timedelta(seconds=options["max_age"]))
+            for mailbox in _choose_mailboxes(options["names"]):
+                findings += self._check_mailbox(db, mailbox, max_age)
+            if not options["names"]:
+                findings += _check_former_queues(db, max_age)
         except Error as error:
             raise CommandError(f"the database cannot be used: {explain_failure(error)}") from error
         findings += self._check_outbox(options["max_age"])
@@ -89,7 +96,7 @@ class Command(BaseCommand):
         }
         for state in (state for state in hint_by_state if state in counts):
             named = run_sql(db, _LIST_TASKS, mailbox=mailbox, state=state)
-            lines = "".join(f"\n  {record_id} {path}: {kind}" for record_id, path, kind in named)
+            lines = "".join(f"\n  {key} {path}: {name_last_error(json.loads(errors))}" for key, path, errors in named)
             yield f"Tasks of {mailbox} are {state}: {counts[state]}. {hint_by_state[state]}{lines}"
         if dead_letters > counts.get("dead", 0) + counts.get("undone", 0):
             yield f"{mailbox} had dead letters at a worker's last visit: {dead_letters}. Run: sealmq dead ls {mailbox}"
@@ -109,13 +116,16 @@ class Command(BaseCommand):
             yield f"For the outbox's destinations, run: {name_command('sealmq_outbox')} status"
 
 
-def _choose_mailboxes(names: set[str]) -> list[str]:
+def _choose_mailboxes(names: list[str]) -> list[str]:
     """Without names, leave out the queues whose workers have another database."""
-    queues_by_mailbox = map_queues()
-    names_by_mailbox = {mailbox: {mailbox} for mailbox in read_settings().handlers}
-    for queues in queues_by_mailbox.values():
-        if names or queues.has_records:
-            names_by_mailbox |= {mailbox: {name, mailbox} for name, mailbox in queues.mailbox_by_name.items()}
-    if unknown := sorted(names.difference(*names_by_mailbox.values())):
-        raise CommandError(f"the settings have no queue and no handler for {unknown[0]!r}")
-    return [mailbox for mailbox, known in names_by_mailbox.items() if not names or names & known]
+    elsewhere = {mailbox for mailbox, queues in map_queues().items() if not queues.has_records}
+    return [mailbox for mailbox in choose_mailboxes(names) if names or mailbox not in elsewhere]
+
+
+def _check_former_queues(db: Any, max_age: timedelta) -> Iterator[str]:
+    """Find the tasks that a change of QUEUES or PREFIX has left behind."""
+    for mailbox, count in run_sql(db, _COUNT_STRANDED, known=list(map_queues()), max_age=max_age):
+        yield (
+            f"Due tasks wait in {mailbox}, which is no queue of the settings: {count}. "
+            f"Run a worker with the former QUEUES and PREFIX, or cancel them {_CANCEL_HINT}."
+        )

@@ -14,9 +14,9 @@ import sealmq
 from sealmq.django._chores import running_chores
 from sealmq.django._frames import ensure_log_handler
 from sealmq.django._job_connections import JobConnections
-from sealmq.django._relay import running_relay
+from sealmq.django._relay import check_former_credentials, running_relay
 from sealmq.django._reloader import reloading_on_change
-from sealmq.django._settings import read_settings
+from sealmq.django._settings import choose_mailboxes, read_settings
 from sealmq.django._worker import list_sources, prepare_mailbox, surround_job
 
 
@@ -29,6 +29,13 @@ class Command(BaseCommand):
         parser.add_argument("--time-limit", type=float, default=600, help="seconds for a job, or 0 (default 600)")
         parser.add_argument("--grace", type=float, default=20, help="seconds for jobs after a stop (default 20)")
         parser.add_argument("--no-relay", action="store_true", help="leave the outbox to a separate relay")
+        parser.add_argument(
+            "--former-credentials",
+            action="append",
+            default=[],
+            metavar="FILE",
+            help="let the relay open the rows of a former service (repeatable)",
+        )
         parser.add_argument("--reload", action="store_true", help="start again when code changes, for development")
 
     def handle(self, *args: Any, **options: Any) -> None:
@@ -42,12 +49,14 @@ class Command(BaseCommand):
             pass
 
     def _run_worker(self, options: dict[str, Any], stop: Event | None) -> None:
-        chosen, sources, names = read_settings(), list_sources(), set(options["names"])
-        if unknown := sorted(names - {name for source in sources for name in (source.queue, source.mailbox)}):
-            raise CommandError(f"the settings have no queue and no handler for {unknown[0]!r}")
-        if not sources:
+        chosen, mailboxes = read_settings(), choose_mailboxes(options["names"])
+        if not mailboxes:
             raise CommandError("there is nothing to do: name the backend in TASKS, or add SEALMQ['HANDLERS']")
-        sources = [source for source in sources if not names or names & {source.queue, source.mailbox}]
+        if former_credentials := options["former_credentials"]:
+            if options["no_relay"]:
+                raise CommandError("--former-credentials has no effect with --no-relay. Pass it to the separate relay")
+            check_former_credentials(former_credentials)
+        sources = [source for source in list_sources() if source.mailbox in mailboxes]
         databases = JobConnections(options["concurrency"] * len(sources), options["time_limit"])
         with sealmq.connect(chosen.credentials, tracing=chosen.tracing) as mq, ExitStack() as helpers:
             for source in sources:
@@ -55,7 +64,7 @@ class Command(BaseCommand):
             helpers.enter_context(databases.serving())
             helpers.enter_context(running_chores(mq, sources, options["grace"]))
             if not options["no_relay"]:
-                helpers.enter_context(running_relay())
+                helpers.enter_context(running_relay(former_credentials))
             self.stdout.write(f"working on {', '.join(source.mailbox for source in sources)}")
             self.stdout.flush()
             mq.work_all(
