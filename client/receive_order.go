@@ -73,7 +73,7 @@ func (refused refusedKeys) blocks(d *delivery, i int) bool {
 }
 
 // open calls open for message i of a delivery. It returns neither a message nor a refusal if a predecessor was refused,
-// because the node takes such a message back with its predecessor. It also returns neither for a suspect that must wait.
+// because the node takes such a message back with its predecessor. It returns neither for a suspect that must wait.
 func (refused *refusedKeys) open(c *Client, d *delivery, i int, open func() (*Message, *refusal)) (*Message, *refusal) {
 	key, ordered := d.orderKey(i)
 	if ordered && (*refused)[key] {

@@ -33,7 +33,7 @@ interface Stray {
 interface Member {
   id: Buffer
   name: string
-  /** The epochs that the node was told last, once it has joined. It keeps no inbox, so that the client can drop that. */
+  /** The epochs that the node was told last, once it has joined. It keeps no inbox, so the client can drop that. */
   joined?: string
   /** It is about to join, perhaps after a pause. */
   busy: boolean
