@@ -136,7 +136,7 @@ def test_an_end_during_an_outage_is_recorded_later(project, mq):
     with psycopg.connect(SERVER.geturl(), autocommit=True) as server:
         server.execute(f"ALTER DATABASE {project.name} ALLOW_CONNECTIONS false")
         project.database.execute("""SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity
-            WHERE datname = current_database() AND application_name LIKE 'sealmq worker%'""")
+            WHERE datname = current_database() AND application_name LIKE 'sealmq_worker%'""")
         (project.directory / "hold").unlink()
         eventually(lambda: is_empty(mq, BOX))
         server.execute(f"ALTER DATABASE {project.name} ALLOW_CONNECTIONS true")

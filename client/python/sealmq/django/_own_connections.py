@@ -23,7 +23,7 @@ class OwnConnection:
         model = connections[read_settings().database]
         options = {name: value for name, value in model.settings_dict["OPTIONS"].items() if name != "pool"}
         options.pop("isolation_level", None)
-        options["application_name"] = "sealmq worker"
+        options["application_name"] = "sealmq_worker"
         changes = {"OPTIONS": options, "AUTOCOMMIT": True, "CONN_HEALTH_CHECKS": False}
         self.db = type(model)(model.settings_dict | changes, model.alias)
         self.db.inc_thread_sharing()

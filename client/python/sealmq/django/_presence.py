@@ -33,7 +33,7 @@ _DEADLINE_MARGIN = 0.01
 _PATIENCE, _POOLED_PATIENCE = timedelta(seconds=10), timedelta(seconds=60)
 
 # The keepalives end the session within a minute after its machine has vanished.
-_NAME_SESSION = """SELECT set_config('application_name', 'sealmq worker ' || %(worker)s::text, false),
+_NAME_SESSION = """SELECT set_config('application_name', 'sealmq_worker ' || %(worker)s::text, false),
     set_config('tcp_keepalives_idle', '30', false), set_config('tcp_keepalives_interval', '10', false),
     set_config('tcp_keepalives_count', '3', false)"""
 

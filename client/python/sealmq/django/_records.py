@@ -30,7 +30,7 @@ _SHORTEST_HOP = 30
 """This is half the lowest TTL that a mailbox can have."""
 
 IS_WORKER_HEARD = "EXISTS (SELECT FROM sealmq_worker WHERE id = {worker} AND alive_until > clock_timestamp())"
-_HAS_SESSION = "EXISTS (SELECT FROM pg_stat_activity WHERE application_name = 'sealmq worker ' || {worker})"
+_HAS_SESSION = "EXISTS (SELECT FROM pg_stat_activity WHERE application_name = 'sealmq_worker ' || {worker})"
 IS_WORKER_ALIVE = f"({IS_WORKER_HEARD} OR {_HAS_SESSION})"
 """A worker lives while it has its session, and for a while after each sign of life. `_presence` gives both."""
 
