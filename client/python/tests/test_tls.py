@@ -4,6 +4,7 @@ import contextlib
 import io
 import itertools
 import random
+import threading
 
 import pytest
 import trustme
@@ -106,18 +107,21 @@ def test_an_early_refusal_is_reported(connect, remote, box, make_body):
 def test_a_dead_sidecar_leaves_doubt_only_about_a_call_under_way(connect, billing_file, files, box):
     with contextlib.ExitStack() as life:
         options = life.enter_context(running_sidecar(billing_file, files))
+        has_exited = threading.Event()
         with connect(**options) as idle, connect(**options) as busy:
 
             def kill_halfway():
                 yield b"the first half"
                 life.close()
+                has_exited.set()
                 yield b"the second half"
 
             idle.send(box, b"before")
             with pytest.raises(sealmq.UnavailableError) as caught:
                 busy.send(box, kill_halfway())
             assert (caught.value.outcome, caught.value.retryable) == ("unknown", False)
-            life.close()
+            # A dying process closes its sockets one by one, and the asyncio client fails at the first.
+            assert has_exited.wait(PATIENCE)
             check_nothing_is_sent(idle, box, "cannot connect")
             with running_sidecar(billing_file, files, options["url"].removeprefix("https://")):
                 idle.send(box, b"after")
