@@ -22,6 +22,10 @@ func keyError() any    { return new(*broker.KeyError) }
 // directory.
 func TestOpenRefusesOptions(t *testing.T) {
 	c, right := Stopped(t)
+	// A node that has run for long enough has saved the cluster's list of nodes, which then overrides its members.
+	if err := os.RemoveAll(filepath.Join(right.DataDir, "LAYOUT")); err != nil {
+		t.Fatal(err)
+	}
 	otherKey := filepath.Join(TempDir(t), "root.key")
 	if err := atrest.NewKeyFile(otherKey); err != nil {
 		t.Fatal(err)
