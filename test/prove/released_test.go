@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/json"
+	"flag"
 	"fmt"
 	"io"
 	"maps"
@@ -41,6 +42,9 @@ const (
 	// restoredBundle is in that directory if the node has yet to be installed from a bundle with restored data.
 	restoredBundle = "restored.bundle"
 )
+
+var finishAll = flag.Bool("finish-all", false,
+	`check the data of every release again after "upgrade finish", and not only that of the previous one`)
 
 // The present build opens what a release has left on disk, with the clock at the same day, and commands give the same
 // answers: every message comes with its body, number and sender, and grants, keys, leases and ids of sends are known.
@@ -81,6 +85,9 @@ func TestReleasedData(t *testing.T) {
 					break
 				} else if finished || level < release.FloorLevel {
 					t.Fatalf("upgrade finished: %v, and the cluster has level %d", finished, level)
+				}
+				if !*finishAll && !strings.Contains(answers, previousRelease) {
+					break
 				}
 			}
 		})
