@@ -11,7 +11,7 @@ RELEASE_GO = GOTOOLCHAIN=$(shell awk '$$1 == "toolchain" { print $$2 }' '$(CURDI
 GOVULNCHECK = golang.org/x/vuln/cmd/govulncheck@v1.11.0
 SYSTEMS = linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64
 # What make prove does with whole clusters, and may not leave out.
-PROOF = -clones 2000 -cuts 100 -faults 40 -partitions 32 -cells 108 -seeds 12 -backlog 1000000 -operations 1000000 -schedules 10 -waiting 2000 -relocating 30 -restores 6 -reshaping 3 -ended 10000000 -skips 0
+PROOF = -clones 2000 -cuts 100 -faults 40 -partitions 32 -cells 108 -seeds 12 -backlog 1000000 -operations 1000000 -schedules 10 -waiting 2000 -relocating 30 -restores 6 -reshaping 3 -ended 10000000 -skips 0 -finish-all
 # CI replaces GOTEST with a program that also records the time of each test.
 GOTEST = $(GO) test
 # After this time, the tests of a package count as hung and print their stacks. CI lowers it.
@@ -163,7 +163,7 @@ demo: ## three nodes, two services; seals, sends and verifies every file up to t
 
 # Most of this time goes to the compiler, which needs less with one thread and fewer garbage collections.
 test: export GOFLAGS += '-toolexec=/usr/bin/env GOMAXPROCS=1 GOGC=off GOMEMLIMIT=1GiB'
-test: ## the core packages, and a failover and a restore with real nodes; 4 minutes on two cores, 16 seconds if nothing has changed
+test: ## the core packages, and a failover and a restore with real nodes
 	$(TEST) -short $(QUICK)
 	$(TEST) -count=1 $(SMOKE)
 
@@ -414,18 +414,18 @@ CLOUD = --round-trip 1ms --fsync-delay 2ms
 RESULTS = $(CURDIR)/bin/results
 MEASURE = $(COMPARE) --duration 2s --out $(RESULTS)
 README_PEERS = --peers nats-r3-sync,nats-r3-default,rabbitmq-quorum-3,redis-streams
-PUBLISHED = bench-throughput bench-latency bench-keys bench-cloud bench-groups bench-jobs bench-calls
+PUBLISHED = bench-throughput bench-latency bench-keys bench-cloud bench-jobs
 bench-peers: build ## all comparisons with other brokers, for about 15 minutes a round; PEERS='--rounds 3' instead of five
 	$(COMPARE) --out $(CURDIR)/bin/peers-backlog.json $(PEERS) $(USUAL_PEERS) --workloads drain,drain-priorities --mailboxes 1
 	$(COMPARE) --out $(CURDIR)/bin/peers-sizes.json $(PEERS) $(USUAL_PEERS) --workloads e2e --sizes 128,65536
 	$(COMPARE) --out $(CURDIR)/bin/peers-receiver.json $(PEERS) --peers nats-r3-default --workloads e2e --sizes 16384 --mailboxes 1 $(CLOUD)
 	$(COMPARE) --out $(CURDIR)/bin/peers-patterns.json $(PEERS) $(NATS) --workloads patterns --mailboxes 1000
-	@$(MAKE) --no-print-directory -o build bench-readme
+	@$(MAKE) --no-print-directory -j1 -o build bench-groups bench-calls bench-readme
 
 bench-topics: build ## compare Publish, Fanout, a Sender for each subscriber and NATS, for about a minute a round
 	$(COMPARE) --out $(CURDIR)/bin/peers-topics.json $(PEERS) --peers nats-r3-default --workloads topics
 
-bench-readme: build ## the part of bench-peers with all figures of the README and the manual, for about 10 minutes a round
+bench-readme: build ## the part of bench-peers with all figures of the README and the manual, for about 9 minutes a round
 	@$(MAKE) --no-print-directory -j1 -o build $(PUBLISHED) bench-figures
 
 bench-throughput: build ## the part of bench-readme with the rates of NATS, RabbitMQ and Redis
@@ -440,15 +440,14 @@ bench-keys: build ## the part with ordering keys, from end to end and in a backl
 bench-cloud: build ## the part with a cloud's disk and network
 	$(MEASURE)/cloud.json --peers nats-r3-default --workloads e2e,single $(CLOUD) $(PEERS)
 
-bench-groups: build ## the part that compares one mail group with four
-	$(MEASURE)/groups.json --peers sealmq-one-group --workloads topic-10,e2e,latency,latency-200 --latency-duration 4s $(PEERS)
+bench-groups: build ## compare one mail group with four
+	$(COMPARE) --duration 2s --out $(CURDIR)/bin/peers-groups.json --peers sealmq-one-group --workloads topic-10,e2e,latency,latency-200 --latency-duration 4s $(PEERS)
 
 bench-jobs: build ## the part that compares the outbox and the inbox with River; needs PostgreSQL
 	$(MEASURE)/jobs.json --peers river --workloads jobs --sizes 256 --duration 3s $(PEERS)
 
-bench-calls: build ## the part with the calls of services, and no-broker
-	$(MEASURE)/calls.json --peers nats-r3-default --workloads calls $(PEERS)
-	$(MEASURE)/no-broker.json --peers no-broker --workloads send $(PEERS)
+bench-calls: build ## compare the calls that wait for their answer with those of NATS
+	$(COMPARE) --duration 2s --out $(CURDIR)/bin/peers-calls.json --peers nats-r3-default --workloads calls $(PEERS)
 
 INTERFACES_ENV = $(call prefix,interfaces,bench/interfaces/requirements.txt)
 INTERFACES_VENV = $(CURDIR)/bin/interfaces-venv
@@ -523,5 +522,5 @@ fuzz: ## every fuzz target for ten seconds on one CPU; FUZZTIME= for another tim
 	  xargs -n 2 -P "$$(getconf _NPROCESSORS_ONLN)" sh -c \
 	  '$(GO) test -vet=off -run "^$$" -fuzz "^$$1$$" -fuzztime $(FUZZTIME) -parallel 1 "$$0" || { echo "$$1 has failed" >&2; exit 1; }'
 
-.PHONY: help ci release-check lint lint-tools lint-js-tools lint-shell lint-python lint-js lint-go rekeys test-repo build packages test-packages vulns demo test test-race test-full test-tools test-outbox test-postgres test-pipeline pipeline-tools test-js python-tools python-package test-python test-guides test-pip test-frameworks django-tools test-django test-django-versions bench-interfaces conformance lies lies-planted interop interop-python test-celery test-java docs chart test-deploy browser check promises claims bench bench-peers bench-topics bench-readme $(PUBLISHED) bench-figures generate prove prove-sample sim sim-years sim-exact sim-planted stores vault soak fuzz
+.PHONY: help ci release-check lint lint-tools lint-js-tools lint-shell lint-python lint-js lint-go rekeys test-repo build packages test-packages vulns demo test test-race test-full test-tools test-outbox test-postgres test-pipeline pipeline-tools test-js python-tools python-package test-python test-guides test-pip test-frameworks django-tools test-django test-django-versions bench-interfaces conformance lies lies-planted interop interop-python test-celery test-java docs chart test-deploy browser check promises claims bench bench-peers bench-topics bench-groups bench-calls bench-readme $(PUBLISHED) bench-figures generate prove prove-sample sim sim-years sim-exact sim-planted stores vault soak fuzz
 .DEFAULT_GOAL := help

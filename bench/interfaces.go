@@ -51,8 +51,8 @@ func formatInterfaceTable(title string, rows []VersusRow) string {
 		copy(cells, pair[:])
 		for _, r := range rows {
 			if pair == [2]string{r.Interface, r.Peer} {
-				m, column := r.medianRound(), 2+2*slices.Index(sizes, r.Size)
-				cells[column] = fmt.Sprintf("%s / %s", r.format(m.Ours), r.format(m.Peer))
+				column := 2 + 2*slices.Index(sizes, r.Size)
+				cells[column] = fmt.Sprintf("%s / %s", r.format(r.OursMedian), r.format(r.PeerMedian))
 				cells[column+1] = ratioOf(r)
 			}
 		}

@@ -13,12 +13,12 @@ import (
 
 var update = flag.Bool("update", false, "write the figures of documents anew")
 
-// readmePeers are the peers that most people know, with the names that they know them by.
-var readmePeers = []struct{ peer, name string }{
-	{"nats-r3-sync", "NATS JetStream, 3 replicas, `sync_interval: always`"},
-	{"nats-r3-default", "NATS JetStream, 3 replicas, default (fsync every 2 minutes)"},
-	{"rabbitmq-quorum-3", "RabbitMQ quorum queues, 3 nodes"},
-	{"redis-streams", "Redis Streams, one server, no replica, fsync always"},
+// knownPeers are the peers that most people know, with the names that they know them by.
+var knownPeers = [][2]string{
+	{"nats-r3-sync", "NATS with fsync"},
+	{"nats-r3-default", "NATS by default"},
+	{"rabbitmq-quorum-3", "RabbitMQ quorum queues"},
+	{"redis-streams", "Redis Streams"},
 }
 
 // result reads a comparison that make bench-readme has written.
@@ -64,94 +64,69 @@ func rowOf(t *testing.T, rows []VersusRow, peer, workload string) VersusRow {
 	return r
 }
 
-// readmeFigures returns the ratios for the best-known peers. A cell is empty if its load did not run on that peer.
+// readmeFigures returns two comparisons of throughput, and one of latency.
 func readmeFigures(t *testing.T) string {
 	var b strings.Builder
-	rates, latency := result(t, "peers"), result(t, "latency")
-	writeHeader(&b, "Compared with", "Send throughput", "End-to-end throughput", "p99 latency at 2,000/s",
-		"Topic with ten subscribers")
-	rows := slices.Concat(rates.Rows, latency.Rows)
-	for _, p := range readmePeers {
-		cells := []string{p.name}
-		for _, workload := range []string{"send", "e2e", "latency_p99", "topic-10"} {
+	rows := slices.Concat(result(t, "peers").Rows, result(t, "latency").Rows)
+	writeHeader(&b, "Measure", "Compared with", "SealMQ")
+	for _, row := range []struct{ title, workload, name, peer string }{
+		{"Throughput, end to end", "e2e", "RabbitMQ quorum queues", "rabbitmq-quorum-3"},
+		{"Throughput, end to end", "e2e", "NATS JetStream, without fsync", "nats-r3-default"},
+		{"p99 latency at 2,000 sends a second", "latency_p99", "NATS JetStream, without fsync", "nats-r3-default"},
+	} {
+		writeCells(&b, row.title, row.name, ratioOf(rowOf(t, rows, row.peer, row.workload)))
+	}
+	return b.String()
+}
+
+// mainFigures returns one figure of SealMQ for each load, and its ratio to each known peer that has run that load.
+func mainFigures(t *testing.T) string {
+	var b strings.Builder
+	rows := slices.Concat(result(t, "peers").Rows, result(t, "latency").Rows)
+	header := []string{"Load", "SealMQ"}
+	for _, peer := range knownPeers {
+		header = append(header, peer[1])
+	}
+	writeHeader(&b, header...)
+	for _, load := range [][2]string{
+		{"Sends per second", "send"},
+		{"Messages per second, end to end", "e2e"},
+		{"Copies per second, with ten subscribers", "topic-10"},
+		{"p99 at 2,000 sends per second, ms", "latency_p99"},
+		{"Median of one sender that waits, ms", "single_p50"},
+	} {
+		ours := rowOf(t, rows, "nats-r3-default", load[1])
+		cells := []string{load[0], ours.format(ours.OursMedian)}
+		for _, peer := range knownPeers {
 			cell := ""
-			if r, found := findRow(rows, p.peer, workload); found {
+			if r, found := findRow(rows, peer[0], load[1]); found {
 				cell = ratioOf(r)
 			}
 			cells = append(cells, cell)
 		}
 		writeCells(&b, cells...)
 	}
-	fmt.Fprintf(&b, "\nThe disk syncs in %.0f µs. SealMQ has %s.\n", latency.Machine.FdatasyncP50US, rates.Setup)
 	return b.String()
 }
 
-// ratiosByRound lists the ratios in the order in which the rounds ran.
-func ratiosByRound(r VersusRow) string {
-	var all []string
-	for _, round := range r.ByRound {
-		all = append(all, fmt.Sprintf("%.2f", round.Ratio))
-	}
-	return strings.Join(all, ", ")
-}
-
-// writeCalls writes the tables of the calls that services make.
-func writeCalls(t *testing.T, b *strings.Builder, v *Versus) {
-	const peer = "nats-r3-default"
-	writeHeader(b, "Waiting calls per second", peer, "SealMQ", "Times better", "By round", "SealMQ's p50 and p99, ms")
-	for _, workload := range []string{
-		"send-16", "send-128", "receive-16", "topic-10", "topic-10-senders", "topic-10-shared", "topic-10-sidecar",
-		"topic-1",
-	} {
-		r := rowOf(t, v.Rows, peer, workload)
-		m := r.medianRound()
-		writeCells(b, workloadNames[workload], r.format(m.Peer), r.format(m.Ours), fmt.Sprintf("%.2f x", m.Ratio),
-			ratiosByRound(r),
-			fmt.Sprintf("%.1f and %.1f", float64(m.OursLatencyUS.P50)/1000, float64(m.OursLatencyUS.P99)/1000))
-	}
-	b.WriteString("\n")
-	writeHeader(b, "Within SealMQ", "First", "Second", "Times better", "By round")
-	for _, row := range []struct{ title, workload, baseline string }{
-		{"`Publish` to ten subscribers against a `Sender` each, copies per second", "topic-10", "topic-10-senders"},
-		{"`Fanout` against the same", "topic-10-fanout", "topic-10-senders"},
-		{"`Publish` to one subscriber against `Send`, per second", "topic-1", "send-16"},
-		{"`Request` from 32 replicas, one reply mailbox against one each, per second", "request-shared",
-			"request-separate"},
-		{"The same, p99 in ms", "request-shared_p99", "request-separate"},
-	} {
-		r := rowOf(t, v.Within, row.baseline, row.workload)
-		m := r.medianRound()
-		writeCells(b, row.title, r.format(m.Ours), r.format(m.Peer), fmt.Sprintf("%.2f x", m.Ratio), ratiosByRound(r))
-	}
-}
-
-// originFigures says for each result on which commit and machine it was measured, and how the peers were set up.
+// originFigures says on which build and machine the results were measured, and how the peers were set up.
 func originFigures(t *testing.T) string {
 	var b strings.Builder
 	var rows []VersusRow
-	writeHeader(&b, "Result", "Command", "Commit", "Machine", "The disk syncs in", "Pinned to CPUs")
-	sets := [][2]string{
-		{"peers", "throughput"}, {"latency", "latency"}, {"cloud", "cloud"}, {"keys", "keys"}, {"groups", "groups"},
-		{"jobs", "jobs"}, {"calls", "calls"}, {"no-broker", "calls"},
-	}
-	for _, name := range listInterfaceResults() {
-		sets = append(sets, [2]string{name, "interfaces"})
-	}
-	for _, set := range sets {
-		v, pinned := result(t, set[0]), "Both sides"
-		if v.Unpinned {
-			pinned = "Nothing"
-		} else if set[1] != "calls" { // Only its peers were pinned as SealMQ was.
-			t.Errorf("%s has brokers that were not pinned alike: run make bench-%s", set[0], set[1])
+	first := result(t, "peers")
+	names := append([]string{"peers", "latency", "cloud", "keys", "jobs"}, listInterfaceResults()...)
+	for _, name := range names {
+		v := result(t, name)
+		if commitOf(v) != commitOf(first) || v.Machine.CPU != first.Machine.CPU {
+			t.Errorf("%s is of another build or machine than peers: measure all results on one", name)
 		}
-		writeCells(&b, fmt.Sprintf("[%s](../../bench/results/%[1]s.json)", set[0]), "`make bench-"+set[1]+"`",
-			commitOf(v), fmt.Sprintf("%d cores of %s", v.Machine.Cores, v.Machine.CPU),
-			thousands(v.Machine.FdatasyncP50US)+" µs", pinned)
 		rows = append(rows, v.Rows...)
 	}
-	b.WriteString("\n")
+	fmt.Fprintf(&b, "All results are of commit `%s`, on %d cores of an %s.\n"+
+		"Its disk synced in %s µs when the latency was measured.\n\n",
+		commitOf(first), first.Machine.Cores, first.Machine.CPU, thousands(result(t, "latency").Machine.FdatasyncP50US))
 	writeHeader(&b, "Peer", "Setup")
-	listed := map[string]bool{oneGroup: true}
+	listed := map[string]bool{}
 	for _, r := range rows {
 		if !listed[r.Peer] {
 			writeCells(&b, r.Peer, r.PeerSettings)
@@ -161,67 +136,29 @@ func originFigures(t *testing.T) string {
 	return b.String()
 }
 
-// writeRound writes the figures of the row's round with the median ratio.
-func writeRound(b *strings.Builder, title string, r VersusRow) {
-	m := r.medianRound()
-	writeCells(b, title, r.format(m.Peer), r.format(m.Ours), ratioOf(r))
-}
-
-// formatPeers returns a table with a line for each peer that ran a workload.
-func formatPeers(t *testing.T, title, workload string, results ...string) string {
-	var b strings.Builder
-	writeHeader(&b, title, "Peer", "SealMQ", "Times better")
-	for _, name := range results {
-		rows := slices.DeleteFunc(result(t, name).Rows, func(r VersusRow) bool { return r.Workload != workload })
-		if len(rows) == 0 {
-			t.Errorf("%s has no result for %s", name, workload)
-		}
-		for _, r := range rows {
-			writeRound(&b, r.Peer, r)
-		}
-	}
-	return b.String()
-}
-
-func rateFigures(t *testing.T) string {
-	return strings.Join([]string{
-		formatPeers(t, "Sends per second", "send", "peers", "no-broker"),
-		formatPeers(t, "Messages per second, end to end", "e2e", "peers"),
-		formatPeers(t, "Copies per second, with ten subscribers", "topic-10", "peers"),
-	}, "\n")
-}
-
-func latencyFigures(t *testing.T) string {
-	return formatPeers(t, "p99 at 2,000 sends per second, ms", "latency_p99", "latency") + "\n" +
-		formatPeers(t, "Median of one sender that waits, ms", "single_p50", "latency")
+func writeMedians(b *strings.Builder, title string, r VersusRow) {
+	writeCells(b, title, r.format(r.PeerMedian), r.format(r.OursMedian), ratioOf(r))
 }
 
 func cloudFigures(t *testing.T) string {
-	v := result(t, "cloud")
-	return fmt.Sprintf("Here each round trip between two servers takes %g ms longer, and each fsync %g ms.\n\n",
-		float64(v.RoundTripUS)/1000, float64(v.FsyncDelayUS)/1000) +
-		formatPeers(t, "Median of one sender that waits, ms", "single_p50", "cloud") + "\n" +
-		formatPeers(t, "Messages per second, end to end", "e2e", "cloud")
-}
-
-func keyFigures(t *testing.T) string {
-	const peer = "nats-r3-default"
 	var b strings.Builder
-	v := result(t, "keys")
-	writeHeader(&b, "Messages per second", peer+", without keys", "SealMQ, with keys", "Times better",
-		"Against SealMQ without keys")
-	for _, load := range [][2]string{{"End to end", "e2e"}, {"From a backlog", "drain"}} {
-		r := rowOf(t, v.Rows, peer, load[1]+withKeys)
-		m := r.medianRound()
-		writeCells(&b, load[0], r.format(m.Peer), r.format(m.Ours), ratioOf(r),
-			ratioOf(rowOf(t, v.Within, load[1], load[1]+withKeys)))
-	}
+	v := result(t, "cloud")
+	fmt.Fprintf(&b, "Here each round trip between two servers takes %g ms longer, and each fsync %g ms.\n\n",
+		float64(v.RoundTripUS)/1000, float64(v.FsyncDelayUS)/1000)
+	writeHeader(&b, "In a cloud", "NATS by default", "SealMQ", "Times better")
+	writeMedians(&b, "Median of one sender that waits, ms", rowOf(t, v.Rows, "nats-r3-default", "single_p50"))
+	writeMedians(&b, "Messages per second, end to end", rowOf(t, v.Rows, "nats-r3-default", "e2e"))
 	return b.String()
 }
 
-func callFigures(t *testing.T) string {
+func keyFigures(t *testing.T) string {
 	var b strings.Builder
-	writeCalls(t, &b, result(t, "calls"))
+	v := result(t, "keys")
+	writeHeader(&b, "Rate with ordering keys", "Against NATS by default, without keys", "Against SealMQ without keys")
+	for _, load := range [][2]string{{"End to end", "e2e"}, {"From a backlog", "drain"}} {
+		writeCells(&b, load[0], ratioOf(rowOf(t, v.Rows, "nats-r3-default", load[1]+withKeys)),
+			ratioOf(rowOf(t, v.Within, load[1], load[1]+withKeys)))
+	}
 	return b.String()
 }
 
@@ -235,7 +172,7 @@ func jobFigures(t *testing.T) string {
 		{"Jobs per second, with a poll or cooldown of 5 ms", "job-rate-5ms"},
 		{"Median latency at 100 jobs per second, with 5 ms, ms", "job-latency-5ms_p50"},
 	} {
-		writeRound(&b, load[0], rowOf(t, v.Rows, "river", load[1]))
+		writeMedians(&b, load[0], rowOf(t, v.Rows, "river", load[1]))
 	}
 	return b.String()
 }
@@ -273,66 +210,12 @@ func interfaceFigures(t *testing.T) string {
 		formatRange(func(r VersusRow) float64 { return r.DurationS }))
 }
 
-// oneGroup is the peer that is SealMQ with one mail group.
-const oneGroup = "sealmq-one-group"
-
-// groupRow returns a workload's row with the sides exchanged, so that a ratio above 1 favours one group.
-func groupRow(t *testing.T, workload string) VersusRow {
-	r := rowOf(t, result(t, "groups").Rows, oneGroup, workload)
-	for i, f := range r.ByRound {
-		r.ByRound[i] = RoundFigures{
-			Ours: f.Peer, Peer: f.Ours, Ratio: 1 / f.Ratio, OursCPUUS: f.PeerCPUUS, PeerCPUUS: f.OursCPUUS,
-		}
-	}
-	r.RatioMin, r.RatioMax = 1/r.RatioMax, 1/r.RatioMin
-	return r
-}
-
-// cpuRow returns a row with the servers' CPU time for a message in place of the figures of r.
-func cpuRow(r VersusRow) (cpu VersusRow) {
-	var ratios []float64
-	for _, f := range r.ByRound {
-		ratio := f.PeerCPUUS / f.OursCPUUS
-		ratios = append(ratios, ratio)
-		cpu.ByRound = append(cpu.ByRound, RoundFigures{Ours: f.OursCPUUS, Peer: f.PeerCPUUS, Ratio: ratio})
-	}
-	cpu.RatioMedian, cpu.RatioMin, cpu.RatioMax = Spread(ratios)
-	return cpu
-}
-
-func groupFigures(t *testing.T) string {
-	var b strings.Builder
-	writeHeader(&b, "Load", "Four groups", "One group", "Times better")
-	moderate := groupRow(t, "latency_p99")
-	writeRound(&b, "200 sends per second: the nodes' CPU time for each, µs", cpuRow(groupRow(t, lowRate+"_p99")))
-	writeRound(&b, "2,000 sends per second: the nodes' CPU time for each, µs", cpuRow(moderate))
-	writeRound(&b, fmt.Sprintf("2,000 sends per second: p99 in %g s, ms", moderate.DurationS), moderate)
-	writeRound(&b, "Copies per second, with ten subscribers", groupRow(t, "topic-10"))
-	writeRound(&b, "Messages per second, end to end", groupRow(t, "e2e"))
-	return b.String()
-}
-
-// deployFigures says what one mail group gains.
-func deployFigures(t *testing.T) string {
-	countSavedCores := func(workload string, rate float64) float64 {
-		r := cpuRow(groupRow(t, workload))
-		m := r.medianRound()
-		return (m.Peer - m.Ours) * rate / 1e6
-	}
-	topic := groupRow(t, "topic-10")
-	return fmt.Sprintf("With one group, three nodes together save %.0f %% of a core at 200 sends per second, and "+
-		"%.0f %% at 2,000.\nA topic with ten subscribers reaches %.2f times the rate.\n",
-		100*countSavedCores(lowRate+"_p99", 200), 100*countSavedCores("latency_p99", latencyRate),
-		topic.medianRound().Ratio)
-}
-
 // TestFigures: the documents must have the figures of the comparisons in results/, so that they cannot become outdated.
 // Whoever makes SealMQ faster or slower replaces these comparisons with new ones.
 func TestFigures(t *testing.T) {
 	writeFigures(t, "../README.md", readmeFigures(t))
-	writeFigures(t, "../docs/operating/deploy.md", deployFigures(t))
-	writeFigures(t, "../docs/concepts/performance.md", rateFigures(t), latencyFigures(t), cloudFigures(t),
-		keyFigures(t), callFigures(t), jobFigures(t), interfaceFigures(t), originFigures(t), groupFigures(t))
+	writeFigures(t, "../docs/concepts/performance.md", mainFigures(t))
+	writeFigures(t, "README.md", originFigures(t), cloudFigures(t), keyFigures(t), jobFigures(t), interfaceFigures(t))
 }
 
 // writeFigures checks that a document has the texts in its places for figures. With -update it writes them there.

@@ -108,7 +108,7 @@ func (term *terminal) startSidecar(t *testing.T, commandLine string) {
 	term.url = term.start(t, "sh", strings.TrimSpace(commandLine)+" --listen 127.0.0.1:0").await(t, sidecarURL)
 }
 
-// TestFirstMessage runs what "sealmq dev --sidecar" prints, and the documents that begin with that command.
+// TestFirstMessage runs what "sealmq dev --sidecar" prints.
 func TestFirstMessage(t *testing.T) {
 	t.Parallel()
 	term := newTerminal(t)
@@ -124,13 +124,8 @@ func TestFirstMessage(t *testing.T) {
 	term.url = s.URL
 	const hello = `"aGVsbG8="`
 
-	t.Run("dev", func(t *testing.T) {
-		term.prints(t, "sh", strings.Join(s.Curl, "\n"), hello)
-		term.prints(t, "python", strings.Join(s.Boto3, "\n"), "hello\n")
-	})
-	t.Run("README", func(t *testing.T) {
-		term.prints(t, "python", block(t, "README.md", "python", documentedAddress), "hello\n")
-	})
+	term.prints(t, "sh", strings.Join(s.Curl, "\n"), hello)
+	term.prints(t, "python", strings.Join(s.Boto3, "\n"), "hello\n")
 }
 
 // TestGuides follows the guides in which shop sends to billing.

@@ -21,8 +21,8 @@ REPOSITORY = Path(__file__).parents[3]
 TUTORIAL = (REPOSITORY / "docs/start/python.md").read_text()
 
 
-def list_blocks(language):
-    return re.findall(rf"^```{language}\n(.*?)^```", TUTORIAL, re.M | re.S)
+def list_blocks(language, page=TUTORIAL):
+    return re.findall(rf"^```{language}\n(.*?)^```", page, re.M | re.S)
 
 
 def test_the_tests_use_an_installed_wheel():
@@ -104,6 +104,14 @@ def test_the_tutorial_after_an_install_from_git(terminal):
     terminal.start(dev.strip() + " --port 0").read()
     terminal.follow_tutorial()
     assert "1 passed" in terminal.run("python -m pytest -q")
+
+
+def test_the_program_of_the_readme(terminal):
+    readme = (REPOSITORY / "README.md").read_text()
+    dev = list_blocks("sh", readme)[1].splitlines()[-1]
+    terminal.start(dev + " --port 0").read()
+    (terminal.directory / "orders.py").write_text(list_blocks("python", readme)[0])
+    assert terminal.start("python orders.py").read() == "shipping order 17"
 
 
 def test_the_tutorial_on_a_production_cluster(terminal):
