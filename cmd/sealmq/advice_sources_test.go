@@ -28,7 +28,7 @@ var (
 		`(^|/)(tests?|testdata|node_modules|dist|\.venv|hatch_build\.py)$|_test\.(go|yml)$`)
 	namesProgram = regexp.MustCompile(`sealmq[ "]|--as `)
 	goVerb       = regexp.MustCompile(`%(\[\d\])?[+#]?[a-z]`)
-	insertion    = regexp.MustCompile(`\$\{[^{}]*(\{[^{}]*\}[^{}]*)*\}|\{\{.*?\}\}|</?code>|</?pre>`)
+	insertion    = regexp.MustCompile(`\$\{[^{}]*(\{[^{}]*\}[^{}]*)*\}|\{\{.*?\}\}|\{[a-z_]+\}|</?code>|</?pre>`)
 	joint        = regexp.MustCompile("['\"`] \\+\\s+['\"`]")
 	comment      = regexp.MustCompile(`^\s*(//|/\*|\*|#|""")`)
 )

@@ -136,7 +136,7 @@ def test_the_status_names_each_trouble(project, mq):
     assert read_status(project, "--max-age 3600")[0] == 0
     mq.ensure_mailbox(BOX, pause="none")
     eventually(lambda: "rise" in project.read_log())
-    assert "sealmq dead ls MAILBOX" in read_status(project)[1]
+    assert "sealmq dead ls shop.default" in read_status(project)[1]
 
     worker.send_signal(signal.SIGTERM)
     assert worker.wait(PATIENCE) == 0

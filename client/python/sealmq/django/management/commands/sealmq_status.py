@@ -99,7 +99,7 @@ class Command(BaseCommand):
             lines = "".join(f"\n  {key} {path}: {name_last_error(json.loads(errors))}" for key, path, errors in named)
             yield f"Tasks of {mailbox} are {state}: {counts[state]}. {hint_by_state[state]}{lines}"
         if dead_letters > counts.get("dead", 0) + counts.get("undone", 0):
-            yield f"{mailbox} had dead letters at a worker's last visit: {dead_letters}. Run: sealmq dead ls MAILBOX"
+            yield f"{mailbox} had dead letters at a worker's last visit: {dead_letters}. Run: sealmq dead ls {mailbox}"
 
     def _check_outbox(self, max_age: int) -> Iterator[str]:
         try:
