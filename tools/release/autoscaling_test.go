@@ -33,7 +33,7 @@ const autoscalingCases = `tests:
 `
 
 func TestAutoscalingQuery(t *testing.T) {
-	query := regexp.MustCompile(`query: (.*)`).FindStringSubmatch(documentReader(t)("guides/workers.md"))[1]
+	query := regexp.MustCompile("```promql\n(.*)").FindStringSubmatch(documentReader(t)("guides/workers.md"))[1]
 	path := filepath.Join(t.TempDir(), "cases.yml")
 	must(t, os.WriteFile(path, fmt.Appendf(nil, autoscalingCases, query), 0o600))
 	promtool(t, "test", "rules", path)

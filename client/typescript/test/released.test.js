@@ -33,7 +33,7 @@ function selectShown(lines) {
 }
 
 /**
- * Checks that each line of a file is present. "make promises" then writes the lines that the manual shows.
+ * Checks that each line of a file is present. "make promises" then adds the lines that the manual shows.
  * @param {string} name
  * @param {string[]} lines
  */
@@ -43,14 +43,10 @@ function checkReleased(name, lines) {
   const promised = readFileSync(file, 'utf8').split(/\r?\n/).filter(Boolean)
   const missing = promised.filter((line) => !present.has(line))
   assert.deepEqual(missing, [])
-  if (process.env.SEALMQ_RELEASE)
-    writeFileSync(
-      file,
-      `${selectShown([...present])
-        .sort()
-        .join('\n')}\n`,
-    )
-  else assert.ok(promised.length > 0)
+  if (process.env.SEALMQ_RELEASE) {
+    const kept = new Set([...promised, ...selectShown([...present])])
+    writeFileSync(file, `${[...kept].sort().join('\n')}\n`)
+  } else assert.ok(promised.length > 0)
 }
 
 test('the package keeps its released exports and the methods of their classes', () => {

@@ -10,7 +10,7 @@ import (
 type Receipt struct {
 	Sender      string
 	Mailbox, ID string // Mailbox is empty if the mailbox was deleted
-	Outcome     string // as in docs/reference/replies.md, "Outcomes"
+	Outcome     string // as in docs/reference/messages.md, "Outcomes"
 	Signed      bool
 	Label       string // of the body that a signed receipt covers
 }
@@ -23,7 +23,8 @@ type receipt struct {
 
 func (r receipt) String() string { return fmt.Sprintf("%+v with the ack %v", r.Receipt, r.ack) }
 
-// receiptWait is how long a receipt is certain to wait for its reader (docs/reference/replies.md, "Errors and limits").
+// receiptWait is how long a receipt is certain to wait for its reader (docs/reference/messages.md, "Errors and
+// limits").
 const receiptWait = 3 * 24 * time.Hour
 
 // Told records that a sender has received a receipt, and begins the call that acknowledges it.
@@ -132,7 +133,7 @@ func (x *message) lacksReceipt(t time.Time) string {
 }
 
 // mayBeOmitted reports whether x may have ended while a backup was running that was restored later. That backup can
-// lack its body, and x then gets no receipt (docs/reference/replies.md, "Errors and limits").
+// lack its body, and x then gets no receipt (docs/reference/messages.md, "Errors and limits").
 func (x *message) mayBeOmitted() bool {
 	return slices.ContainsFunc(x.box.model.restores, func(w rewind) bool {
 		crowded := x.box.crowded()

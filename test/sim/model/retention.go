@@ -3,7 +3,7 @@ package model
 import "time"
 
 // retentionLasts reports whether nothing can have ended the retention of x by t, if x was acknowledged
-// (docs/reference/retention.md, "When retention ends").
+// (docs/reference/messages.md, "Retention").
 func (x *message) retentionLasts(t time.Time) bool {
 	b, skew := x.box, x.box.model.skew(x.sent())
 	if b.Keep == 0 || b.MaxMessages > 0 || b.MaxBytes > 0 || x.mayHaveExpired(t, skew) || x.mayHaveMetQuota(t) {

@@ -20,7 +20,7 @@ var (
 	lost    = &Rule{"a stored message is not lost", "concepts/guarantees.md#durability", nil}
 	foreign = &Rule{"a receiver gets only messages that were sent to its mailboxes",
 		"reference/workers.md#which-mailboxes-are-included", nil}
-	counts  = &Rule{"the counts of a mailbox agree with its history", "reference/mailboxes.md#counts", nil}
+	counts  = &Rule{"the counts of a mailbox agree with its history", "guides/mailboxes.md#inspect-a-mailbox", nil}
 	exports = &Rule{"an export contains the messages of its mailbox", "operating/export-import.md", nil}
 
 	readInOrder  = &Rule{"a reader sees every message once and in order", "guides/replay.md#replay-a-mailbox", nil}
@@ -29,12 +29,12 @@ var (
 	lastErrors = &Rule{"the last error is the latest reason that a receiver gave",
 		"reference/delivery.md#the-last-error", nil}
 	positions = &Rule{"a replay gets position_gone if and only if it would miss a retained message",
-		"reference/retention.md#positions", nil}
+		"reference/messages.md#positions", nil}
 
-	receiptsArrive = &Rule{"a message that asks gets a receipt", "reference/replies.md#outcomes", nil}
-	receiptsTrue   = &Rule{"what a receipt says is true", "reference/replies.md#outcomes", nil}
+	receiptsArrive = &Rule{"a message that asks gets a receipt", "reference/messages.md#outcomes", nil}
+	receiptsTrue   = &Rule{"what a receipt says is true", "reference/messages.md#outcomes", nil}
 	receiptsOnce   = &Rule{"a receipt is stored once, and only death is followed by another one",
-		"reference/replies.md#outcomes", nil}
+		"reference/messages.md#outcomes", nil}
 )
 
 var deadLetters = &Rule{"a message is a dead letter only for a documented reason",
@@ -48,10 +48,10 @@ var rules = []*Rule{
 	{"a refused message is not stored", "concepts/guarantees.md#idempotent-sends-and-deduplication",
 		neverAfter(NotStored)},
 	{"an acknowledged message is not delivered again", "concepts/guarantees.md#at-least-once-delivery", checkAcked},
-	{"a cancelled or discarded message is not delivered", "reference/sending.md#list-and-cancel-delayed-messages",
+	{"a cancelled or discarded message is not delivered", "reference/messages.md#list-and-cancel-delayed-messages",
 		neverAfter(Cancelled, Discarded)},
 	{"a purged message is not delivered",
-		"reference/mailboxes.md#purging-a-mailbox-that-is-in-use", neverAfter(Purged)},
+		"reference/messages.md#purging", neverAfter(Purged)},
 	{"a deleted or erased message is not delivered", "operating/compliance.md#erasing-compared-with-deleting",
 		neverAfter(Removed)},
 	{"a restore or import brings back only what its snapshot contains",

@@ -82,7 +82,7 @@ func (p *Purge) Counted() {
 	p.counted = p.model.now()
 }
 
-// purged reports whether, at t, p has deleted x (docs/reference/mailboxes.md, "Purging a mailbox that is in use").
+// purged reports whether, at t, p has deleted x (docs/reference/messages.md, "Purging").
 func (x *message) purged(p *Purge, t time.Time) truth {
 	result := x.effect(p.Call, t)
 	if result == no || x.sent().After(earliest(p.counted, p.end)) {

@@ -24,8 +24,8 @@ func Check(t testing.TB, file string, present []string) {
 	CheckShown(t, file, present, func(string) bool { return true })
 }
 
-// CheckShown is like [Check] for an interface of which the manual shows only a part. It writes only the lines that are
-// shown.
+// CheckShown is like [Check] for an interface of which the manual shows only a part. It adds only the lines that are
+// shown. A line that was promised stays, even if the manual has since dropped its name.
 func CheckShown(t testing.TB, file string, present []string, isShown func(line string) bool) {
 	t.Helper()
 	present = slices.Compact(slices.Sorted(slices.Values(present)))
@@ -33,23 +33,23 @@ func CheckShown(t testing.TB, file string, present []string, isShown func(line s
 	if err != nil {
 		t.Fatal(err)
 	}
-	promises := 0
+	promised := map[string]bool{}
 	for line := range strings.Lines(string(text)) {
 		line = strings.TrimRight(line, "\r\n")
 		if strings.HasPrefix(line, "#") {
 			continue
 		}
-		promises++
+		promised[line] = true
 		if _, found := slices.BinarySearch(present, line); !found {
 			t.Errorf("released, and gone or changed: %s", line)
 		}
 	}
 	if os.Getenv("SEALMQ_RELEASE") != "" && !t.Failed() {
-		present = slices.DeleteFunc(present, func(line string) bool { return !isShown(line) })
+		present = slices.DeleteFunc(present, func(line string) bool { return !promised[line] && !isShown(line) })
 		if err := os.WriteFile(file, []byte(header+strings.Join(present, "\n")+"\n"), 0o644); err != nil {
 			t.Fatal(err)
 		}
-	} else if promises == 0 {
+	} else if len(promised) == 0 {
 		t.Errorf("%s promises nothing", file)
 	}
 }

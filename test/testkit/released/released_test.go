@@ -51,4 +51,8 @@ func TestReleasePromisesOnlyWhatIsShown(t *testing.T) {
 	if text, err := os.ReadFile(file); err != nil || string(text) != header+"shown\n" {
 		t.Errorf("the file has %q: %v", text, err)
 	}
+	CheckShown(t, file, []string{"shown", "other"}, func(string) bool { return false })
+	if text, err := os.ReadFile(file); err != nil || string(text) != header+"shown\n" {
+		t.Errorf("after the manual has dropped the name, the file has %q: %v", text, err)
+	}
 }
