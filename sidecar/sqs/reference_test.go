@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-// referenceTable returns the first columns of the first table in a section of docs/reference/sqs.md.
+// referenceTable returns the first columns of the first table in a section of docs/reference/sqs.md. A row whose
+// first cell lists several names counts as one row for each.
 func referenceTable(t *testing.T, heading string, columns int) (rows []string) {
 	page, err := os.ReadFile("../../docs/reference/sqs.md")
 	if err != nil {
@@ -22,7 +23,9 @@ func referenceTable(t *testing.T, heading string, columns int) (rows []string) {
 		for i := range cells {
 			cells[i] = strings.TrimSpace(cells[i])
 		}
-		rows = append(rows, strings.Join(cells, " | "))
+		for name := range strings.SplitSeq(cells[0], ", ") {
+			rows = append(rows, name+" | "+strings.Join(cells[1:], " | "))
+		}
 	}
 	return rows
 }

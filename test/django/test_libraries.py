@@ -47,7 +47,7 @@ def test_wagtail_publishes_and_finds_a_page(project, mq):
 
 
 def test_a_scheduler_enqueues_by_cron(project, mq):
-    (source,) = (block for block in read_blocks("reference/django-worker.md", "python") if "@cron" in block)
+    (source,) = (block for block in read_blocks("reference/django.md", "python") if "@cron" in block)
     project.install("INSTALLED_APPS += ['crontask']")
     project.add("shop/tasks.py", source.replace('"0 3 * * *"', '"* * * * *"'))
     project.manage("migrate")

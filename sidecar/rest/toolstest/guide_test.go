@@ -1,4 +1,5 @@
-// Package toolstest runs the commands of docs/guides/http.md with curl. make test-tools runs this test.
+// Package toolstest runs the commands of docs/guides/http.md, and those of the reference's worker, with curl.
+// make test-tools runs this test.
 package toolstest
 
 import (
@@ -31,18 +32,31 @@ func start(t *testing.T) (s *sidecartest.Sidecar, dir string) {
 	return s, dir
 }
 
-// TestGuide runs all "sh" blocks of the guide in one shell. A "json" block must be the last output of the block before
-// it, and no other output may be an error.
-func TestGuide(t *testing.T) {
-	testkit.NeedPrograms(t, "bash", "curl", "jq")
-	s, dir := start(t)
-	guide, err := os.ReadFile(root + "docs/guides/http.md")
+func readPage(t *testing.T, name string) string {
+	page, err := os.ReadFile(root + "docs/" + name)
 	if err != nil {
 		t.Fatal(err)
 	}
+	return string(page)
+}
+
+func readWorkerSection(t *testing.T) string {
+	_, section, found := strings.Cut(readPage(t, "reference/http.md"), "\n### Workers\n")
+	if !found {
+		t.Fatal("the reference has no section on workers")
+	}
+	section, _, _ = strings.Cut(section, "\n### ")
+	return section
+}
+
+// TestGuide runs all "sh" blocks of the guide in one shell, and then those of the worker. A "json" block must be the
+// last output of the block before it, and no other output may be an error.
+func TestGuide(t *testing.T) {
+	testkit.NeedPrograms(t, "bash", "curl", "jq")
+	s, dir := start(t)
 	const separator = "--- end of block ---"
 	block := regexp.MustCompile("(?s)```sh\n(.*?)```(?:\n\n```json\n(.*?)```)?")
-	blocks := block.FindAllStringSubmatch(string(guide), -1)
+	blocks := block.FindAllStringSubmatch(readPage(t, "guides/http.md")+readWorkerSection(t), -1)
 	if len(blocks) < 2 || blocks[0][1] != "sealmq dev --sidecar\n" {
 		t.Fatal("the guide does not begin with sealmq dev --sidecar")
 	}
@@ -68,18 +82,14 @@ func TestGuide(t *testing.T) {
 	}
 }
 
-// TestVerdicts posts each result in the guide's table for a job, and checks what becomes of the message.
+// TestVerdicts posts each result in the reference's table for a job, and checks what becomes of the message.
 func TestVerdicts(t *testing.T) {
-	guide, err := os.ReadFile(root + "docs/guides/http.md")
-	if err != nil {
-		t.Fatal(err)
-	}
 	want := map[string]string{
 		"done": "", "failed": "delayed 1", "not_now": "delayed 0", "never_again": "dead 1", "interrupted": "ready 0",
 	}
-	rows := regexp.MustCompile("(?m)^\\| `(\"verdict\": \"(\\w+)\".*?)` \\|").FindAllStringSubmatch(string(guide), -1)
+	rows := regexp.MustCompile("(?m)^\\| `(\"verdict\": \"(\\w+)\".*?)` \\|").FindAllStringSubmatch(readWorkerSection(t), -1)
 	if len(rows) != len(want) {
-		t.Fatalf("the guide shows %d verdicts", len(rows))
+		t.Fatalf("the reference shows %d verdicts", len(rows))
 	}
 	s, _ := start(t)
 	call := func(method, path, document string) []byte {
