@@ -228,7 +228,8 @@ class Client:
     ) -> None:
         """Like `work`, with a worker for each mailbox or pattern. A stop, or the end of one worker, stops them all.
 
-        The options apply to each worker. To give one its own, pass `Handler(function, concurrency=2)`.
+        The options apply to each worker. To give one its own, pass `Handler(function, concurrency=2)`. The call owns
+        its process if any worker has a time limit, unless `own_process` says otherwise.
         """
         admitting = admitting_call(self._transport.endpoint, handlers, options, own_process, stop is not None)
         with _jobs.reporting_ending(), admitting as (plans, owner):

@@ -83,7 +83,7 @@ class Cluster:
     def connect(
         self, name: str, *, owns: Iterable[str] = (), sends: Iterable[str] = (), **options: Unpack[ConnectOptions]
     ) -> Client:
-        """Add a service, and return a client of it."""
+        """Add a service with the patterns in `owns` and `sends`, and return a client of it."""
         options["program"] = options.get("program") or self._program
         client = Client(self.add_service(name, owns=owns, sends=sends), **options)
         self._clients.append(client)

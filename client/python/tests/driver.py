@@ -1,4 +1,4 @@
-"""Lets the conformance suite operate this client. See docs/reference/clients.md."""
+"""Lets the conformance suite operate this client. See client/conformance/README.md."""
 
 import base64
 import contextlib

@@ -1,8 +1,7 @@
-"""help() and the reference describe every option."""
+"""help() describes every option."""
 
 import inspect
 import re
-from pathlib import Path
 
 import pytest
 from test_released import find_options
@@ -13,7 +12,6 @@ import sealmq.aio.postgres
 import sealmq.postgres
 import sealmq.testing
 
-DOCS = Path(__file__).parents[3] / "docs" / "reference"
 CLASSES = [sealmq.Client, sealmq.Message, sealmq.aio.Client, sealmq.aio.Message]
 FUNCTIONS = [
     sealmq.connect,
@@ -37,14 +35,7 @@ def test_help_describes_each_option(function):
     assert [name for name in list_options(function) if not re.search(rf"\n    {name}:\s+\S", function.__doc__)] == []
 
 
-def test_the_reference_lists_each_option():
-    page, settings = ((DOCS / name).read_text() for name in ("python.md", "settings.md"))
-    missing = set()
-    for function in FUNCTIONS:
-        parameters = inspect.signature(function).parameters.values()
-        missing |= {p.name for p in parameters if p.kind is p.KEYWORD_ONLY and f"`{p.name}`" not in page}
-        for name in list_options(function):
-            is_setting = function.__name__ == "ensure_mailbox" and f"`{name.replace('_', '-')}`" in settings
-            if not is_setting and f"`{name}`" not in page:
-                missing.add(name)
-    assert missing - {"owns", "sends"} == set()
+@pytest.mark.parametrize("function", FUNCTIONS, ids=lambda function: f"{function.__module__}.{function.__qualname__}")
+def test_help_names_each_keyword_argument(function):
+    names = [p.name for p in inspect.signature(function).parameters.values() if p.kind is p.KEYWORD_ONLY]
+    assert [name for name in names if not re.search(rf"\b{name}\b", function.__doc__)] == []
