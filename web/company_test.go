@@ -123,7 +123,7 @@ func TestProviderRecipesAreValid(t *testing.T) {
 		_, err := LoadConfig(path)
 		return err
 	}
-	for _, page := range []string{"reference/providers.md", "operating/console.md"} {
+	for _, page := range []string{"reference/web.md", "operating/console.md"} {
 		blocks := strings.Split(string(get(os.ReadFile("../docs/"+page))), "```toml\n")[1:]
 		if len(blocks) == 0 {
 			t.Errorf("%s has no recipe", page)

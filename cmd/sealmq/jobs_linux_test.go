@@ -12,7 +12,7 @@ import (
 	"github.com/sealmq/sealmq/manage/fail"
 )
 
-// TestRoutineJobs sets the jobs up as docs/reference/hosts.md says, and runs the commands of their units and
+// TestRoutineJobs sets the jobs up as docs/reference/cluster.md says, and runs the commands of their units and
 // CronJobs.
 func TestRoutineJobs(t *testing.T) {
 	h := clitest.NewHost(t, "1")
@@ -34,7 +34,7 @@ func TestRoutineJobs(t *testing.T) {
 	signer := h.Find(shell(admin+"backup init --every off --to 'back ups' --recipient a.key.pub "+
 		"--recipient b.key.pub -o json"), `"signer":"(\w+)"`)
 	shell("for i in 1 2 3; do " + admin + "backup create; done")
-	shell(h.Find(h.Read(clitest.Path("docs/reference/hosts.md")), "(?s)### Run a job elsewhere\n.*?```bash\n(.*?)```"))
+	shell(h.Find(h.Read(clitest.Path("docs/reference/cluster.md")), "(?s)### Run a job elsewhere\n.*?```bash\n(.*?)```"))
 
 	variables := map[string]string{"DESTINATION": destination, "SIGNER": signer}
 	places := strings.NewReplacer("/etc/sealmq-verify", root+"/verify", "/var/lib/sealmq-renew", root,
