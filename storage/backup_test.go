@@ -14,7 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// What a restore does with each table. "What a restore carries over" in docs/reference/restore.md tells users.
+// What a restore does with each table. "What a restore carries over" in docs/reference/backups.md tells users.
 var (
 	// The rows of these tables come back as they are.
 	tablesThatComeBack = strings.Fields(`Applied Group Levels Restored Point Clock Name ID Owner Identity Mailbox State
@@ -49,7 +49,7 @@ func TestEveryTableComesBackOrIsListed(t *testing.T) {
 		if tablesElsewhere[name] != "" {
 			continue
 		} else if !comesBack && tablesLeftOut[name] == "" {
-			t.Errorf("say what a restore does with table%s: here, and in docs/reference/restore.md", name)
+			t.Errorf("say what a restore does with table%s: here, and in docs/reference/backups.md", name)
 			continue
 		}
 		number, _ := strconv.ParseUint(table[2], 0, 8)

@@ -17,7 +17,7 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-// Every key of the configuration stands in one of these three, which docs/reference/restore.md describes.
+// Every key of the configuration stands in one of these three, which docs/reference/backups.md describes.
 var (
 	// A restore carries these over. No value is a default, or one that init writes.
 	carriedKeys = map[string]string{
@@ -44,7 +44,7 @@ func TestEverySettingIsCarriedListedOrNew(t *testing.T) {
 	for _, k := range nodeconfig.Keys {
 		value, carried := carriedKeys[k.Name]
 		if _, listed := listedKeys[k.Name]; !carried && !listed && !slices.Contains(newKeys, k.Name) {
-			t.Errorf("say what a restore does with %s: here, in broker/setup.go and in docs/reference/restore.md",
+			t.Errorf("say what a restore does with %s: here, in broker/setup.go and in docs/reference/backups.md",
 				k.Name)
 		}
 		if broker.Carries(k.Name, value) != carried {

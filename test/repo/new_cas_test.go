@@ -14,13 +14,13 @@ func TestProceduresLeadToStepsForNewCAs(t *testing.T) {
 	if err != nil || len(pages) == 0 {
 		t.Fatal(pages, err)
 	}
-	for _, path := range append(pages, "../../docs/reference/restore.md") {
+	for _, path := range append(pages, "../../docs/reference/backups.md") {
 		content, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if text := string(content); strings.Contains(text, "--new-ca") && !strings.Contains(text, steps) {
-			t.Errorf("%s mentions --new-ca without a link to restore.md%s", path, steps)
+			t.Errorf("%s mentions --new-ca without a link to reference/backups.md%s", path, steps)
 		}
 	}
 }

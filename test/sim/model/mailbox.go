@@ -66,7 +66,7 @@ func (r *Removal) Recorded() {
 // removes reports whether, at t, r has removed the copy of x that existed during the call c.
 func (r *Removal) removes(x *message, c *Call, t time.Time) truth {
 	result := x.effect(r.Call, t)
-	if r.erasure { // docs/reference/erasure.md, "Erasures after a restore"
+	if r.erasure { // docs/reference/audit.md, "Erasures after a restore"
 		lasting := r.by(t)
 		for _, w := range r.model.restores {
 			if w.begin.After(r.begin) && w.begin.Before(earliest(t, r.recorded)) {

@@ -40,7 +40,7 @@ func (m *Model) Import(mailbox string, export *Call) *Call {
 
 // rewinds returns the restores and imports that apply to x, oldest first. An import applies to the messages that were
 // sent before its export ended, unless an earlier import since the deletion of the mailbox has processed them
-// (docs/operating/export-import.md, "Repeat an import, or move in stages").
+// (docs/reference/backups.md, "Repeat an import, or move in stages").
 func (x *message) rewinds() []rewind {
 	b := x.box
 	if len(b.imports) == 0 {

@@ -44,9 +44,9 @@ func TestManualListsTheDifferences(t *testing.T) {
 	for _, d := range api.RestoreDifferences {
 		fmt.Fprintf(&table, "| `%s` | %s |\n", d.Name, d.Text)
 	}
-	page, err := os.ReadFile("../../../../docs/reference/restore.md")
+	page, err := os.ReadFile("../../../../docs/reference/backups.md")
 	if !strings.Contains(string(page), "---|\n"+table.String()+"\n") {
-		t.Errorf("restore.md lacks this table (%v):\n%s", err, &table)
+		t.Errorf("backups.md lacks this table (%v):\n%s", err, &table)
 	}
 }
 
