@@ -1,4 +1,4 @@
-// The rule by which an owner that the client has learned yields to a newer title; see docs/reference/trust.md.
+// The rule by which an owner that the client has learned yields to a newer title; see docs/reference/identities.md.
 import { SealMQError, shellWord } from '../error.js'
 import { OVERLAP } from '../org/statement.js'
 import type { OwnerClaim } from './admission.js'

@@ -1,4 +1,4 @@
-// The rules by which a name belongs to a key; see docs/reference/trust.md.
+// The rules by which a name belongs to a key; see docs/reference/identities.md.
 import { CLOCK_SKEW, fingerprint, parseLineage, STEPS_MAX } from '../../envelope/index.js'
 import { hex, unhex } from '../../internal/bytes.js'
 import { MINUTE, minutes, SECOND } from '../../internal/time.js'

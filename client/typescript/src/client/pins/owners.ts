@@ -1,4 +1,4 @@
-// The rules by which a mailbox belongs to a name; see docs/reference/trust.md.
+// The rules by which a mailbox belongs to a name; see docs/reference/identities.md.
 import type { SealMQError } from '../error.js'
 import type { Expected, OwnerClaim } from './admission.js'
 import { pinOf } from './combine.js'
