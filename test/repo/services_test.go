@@ -58,8 +58,7 @@ func TestDirectoryServicesAreFound(t *testing.T) {
 func TestPagesTeachCredentialsFiles(t *testing.T) {
 	exempt := []string{
 		"docs/reference/identity-directories.md",
-		"docs/reference/older-releases.md", // Older releases have no credentials files.
-		"docs/reference/cli.md",            // It has the help of the commands for directories.
+		"docs/reference/cli.md", // It has the help of the commands for directories.
 	}
 	repository := os.DirFS("../..")
 	for _, pattern := range []string{
