@@ -27,7 +27,6 @@ SECTION_BOOSTS = {"Getting started": 2.0, "Guides": 4.0, "Operating": 4.0, "Conc
 LAST_RESORT = 0.001
 PAGE_BOOSTS = {
     "reference/errors.md": 4.0,
-    "reference/older-releases.md": LAST_RESORT,
     OUTSIDE + "CHANGELOG.md": LAST_RESORT,
     OUTSIDE + "client/typescript/README.md": 1.0,  # It has a heading for the subject of nearly every guide.
 }
