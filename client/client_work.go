@@ -17,7 +17,8 @@ import (
 
 // Handler processes one message. If it returns nil, the message is acknowledged and deleted. If it returns an error,
 // the message is retried after a backoff; see [Client.Subscribe]. A handler can also return [NotNow] to postpone the
-// message or [NeverAgain] to dead-letter it, or call [Message.Ack] or [Message.Nack] directly.
+// message or [NeverAgain] to dead-letter it, or call [Message.Ack] or [Message.Nack] directly. These results keep
+// their meaning if they are wrapped with %w.
 //
 // ctx is canceled at the [TimeLimit], when the message's lease is lost, and when the subscription stops and its [Grace]
 // period is over.

@@ -107,4 +107,9 @@
 //
 // Package [github.com/sealmq/sealmq/client/admin] is the API for operators. It covers cluster status, grants, backups,
 // upgrades, erasure and the audit log.
+//
+// # Dependencies
+//
+// This package compiles none of the server's libraries, and only clienttest makes Go download them. But all packages
+// share one go.mod. If your application uses a library that it lists, Go therefore selects at least that version.
 package client

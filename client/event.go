@@ -28,7 +28,8 @@ const (
 	// EventError reports a non-fatal error Err while receiving from Mailbox. Message is set if the error concerns a
 	// message that was opened.
 	EventError EventKind = "error"
-	// EventDead reports that this client moved Message of Mailbox to the dead-letter queue because of Err.
+	// EventDead reports that this client moved Message of Mailbox to the dead-letter queue because of Err. No
+	// client reports a message that died by a crash or an expiry, so base alerts on the cluster's count instead.
 	EventDead EventKind = "dead"
 	// EventNewKey reports that the pin of Name was updated to the key with Fingerprint, which the previous key signed.
 	EventNewKey EventKind = "new_key"
@@ -63,6 +64,7 @@ type Event struct {
 	Until       time.Time
 
 	// Missed is the number of events that were dropped after this one because OnEvent was too slow.
+	// EventOutage, EventRecovered, EventRestored and EventNewOwner are never dropped.
 	Missed int
 
 	FormerName string

@@ -42,6 +42,9 @@ func OpenPrivatePins(path string) (*Pins, error) {
 //
 // While storage is unavailable, no new pins are added. After a minute, the cached pins are no longer used either, and
 // calls that need them block.
+//
+// "sealmq trust" works only on files, so change these pins with the methods of [Pins]. A replica that only sends
+// notices another replica's block within an hour.
 func PinsIn(storage Storage) (*Pins, error) {
 	p := new(Pins)
 	return p, p.store.OpenIn(storage)

@@ -13,11 +13,17 @@ import (
 //
 // Names consist of up to 80 characters from a-z, 0-9 and '-'. A version is any non-empty string that changes with every
 // Save, such as a counter or an ETag. The methods must be safe for concurrent use.
+//
+// Each call gets its own context, which ends after 10 seconds. If the storage hangs, a receiver can wait that long even
+// if its own deadline is earlier, so give your implementation a shorter timeout.
 type Storage interface {
 	// Load returns the latest value and version of a name. If the name does not exist, it returns nil, "" and no error.
 	Load(ctx context.Context, name string) (value []byte, version string, err error)
 	// Save is an atomic compare-and-swap. If the name still has the given version, Save stores the value durably and
 	// returns the new version. Otherwise it returns [ErrConflict]. If value is empty, Save may delete the name.
+	//
+	// In SQL, use UPDATE ... WHERE name = $1 AND version = $2, or an INSERT if the version is empty, and return
+	// ErrConflict if no row changes.
 	Save(ctx context.Context, name string, value []byte, version string) (newVersion string, err error)
 }
 
@@ -46,6 +52,9 @@ func OpenKeyStore(dir string) (*KeyStore, error) {
 
 // KeyStoreIn returns a key store that is kept in storage instead of in a directory. Keys are sealed to the client's
 // identity before they are saved, so they are unrecoverable if the identity key is lost.
+//
+// After "sealmq id rekey", the keys are stored under new names, and you should delete the old entries. A storage with
+// version history also retains keys that the client has destroyed.
 func KeyStoreIn(storage Storage) *KeyStore {
 	s := new(KeyStore)
 	s.store.OpenIn(storage)

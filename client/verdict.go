@@ -244,6 +244,11 @@ type OnceStore interface {
 // Once must not surround a send. A restore of the cluster can undo the send and redeliver the input, which the store
 // would then skip. Send onward with [StepOf] outside Once, or through an outbox in the store's transaction.
 //
+// Once compares no bodies, so a sender must never reuse an idempotency key. Message IDs change some days after the
+// sender's rekey, so record [Message.InboxKey] instead for steps and the rows of an outbox. Let the handler return nil
+// instead of calling [Message.Ack], because the ack must come after the record. Keep each record for as long as senders
+// may repeat a message, plus the mailbox's TTL and dead-keep.
+//
 // A store key consists of the mailbox name, the sender name and the message ID, separated by spaces. Senders choose
 // their IDs, so a key of only the ID would let one sender suppress another sender's messages.
 func Once(store OnceStore) Middleware {

@@ -28,7 +28,8 @@ func (c *Cluster) Now() time.Time { return c.rig.Now() }
 // The clock jumps, as it does when a machine wakes from sleep. A running handler loses its lease if d is longer than
 // the lease. To avoid that, call [Cluster.WaitIdle] first.
 //
-// Context deadlines, [client.Wait], delays between request retries, pins and other processes use the real time.
+// Context deadlines, [client.Wait], delays between request retries, pins, the stores of [client.Once] and other
+// processes use the real time. Code that computes times itself, as for [client.At], should use [Cluster.Now].
 func (c *Cluster) Advance(d time.Duration) {
 	c.t.Helper()
 	if d < 0 || d > aheadMost-c.rig.Ahead() {
