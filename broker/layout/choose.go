@@ -85,6 +85,7 @@ func (p *planner) chooseNewVoters(id, copies int) (names []string) {
 	for len(voters)+len(names) < size {
 		chosen := slices.Concat(voters, names)
 		name := p.bestCandidate(id, chosen, candidates, size, false)
+		// A fourth voter in one of three zones would let the loss of that zone stop a group that survives it now.
 		if p.survivesZoneLoss(voters) && p.zoneExcess(append(chosen, name), size) > 0 {
 			break
 		}
