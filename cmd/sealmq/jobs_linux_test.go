@@ -34,7 +34,8 @@ func TestRoutineJobs(t *testing.T) {
 	signer := h.Find(shell(admin+"backup init --every off --to 'back ups' --recipient a.key.pub "+
 		"--recipient b.key.pub -o json"), `"signer":"(\w+)"`)
 	shell("for i in 1 2 3; do " + admin + "backup create; done")
-	shell(h.Find(h.Read(clitest.Path("docs/reference/cluster.md")), "(?s)### Run a job elsewhere\n.*?```bash\n(.*?)```"))
+	page := h.Read(clitest.Path("docs/reference/cluster.md"))
+	shell(h.Find(page, "(?s)### Run a job elsewhere\n.*?```bash\n(.*?)```"))
 
 	variables := map[string]string{"DESTINATION": destination, "SIGNER": signer}
 	places := strings.NewReplacer("/etc/sealmq-verify", root+"/verify", "/var/lib/sealmq-renew", root,
