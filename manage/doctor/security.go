@@ -84,7 +84,7 @@ func (d *diagnosis) checkSecurity() {
 			f := d.add(securityUnchecked, n.Node, "the node has not reported on its %s", joinList(unchecked))
 			f.advise(again + ". The nodes of sealmq dev never check their host")
 			if slices.Contains(unchecked, rootKeyCheck) {
-				f.Next += ". For a systemd credential, see docs/reference/root-keys.md#credentials"
+				f.Next += ". For a systemd credential, see docs/reference/encryption.md#credentials"
 			}
 		}
 	}
