@@ -15,7 +15,7 @@ var update = flag.Bool("update", false, "write the tables of findings and alerts
 const page = "../../docs/reference/health.md"
 
 func TestPageHasTheKinds(t *testing.T) {
-	table := doctable.Table{Page: page, Name: "findings", Columns: []string{"Id", "Severity", "Summary", "Notes"}}
+	table := doctable.Table{Page: page, Name: "findings", Columns: []string{"Id", "Severity", "Summary"}}
 	for _, k := range Kinds() {
 		table.Rows = append(table.Rows, []string{"`" + k.ID + "`", string(k.Severity), k.Summary})
 	}

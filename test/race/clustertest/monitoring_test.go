@@ -38,7 +38,7 @@ var update = flag.Bool("update", false, "write the table of metrics")
 func checkMetricsPage(t *testing.T, metrics string) {
 	table := doctable.Table{
 		Page: "../../../docs/reference/health.md", Name: "metrics",
-		Columns: []string{"Metric", "Labels", "Meaning", "Aggregate", "Notes"},
+		Columns: []string{"Metric", "Labels", "Meaning", "Aggregate"},
 	}
 	family, label := regexp.MustCompile(`# HELP (sealmq_\w+) (.*)\n# TYPE .*\n(.*)`), regexp.MustCompile(`(\w+)="`)
 	for _, m := range family.FindAllStringSubmatch(metrics, -1) {
