@@ -38,7 +38,7 @@ var unscripted = map[string][]string{
 func TestDocumentsRun(t *testing.T) {
 	scripts := readMatching(t, "cmd/sealmq", "testdata/script/*.txtar", "toolstest/testdata/*.txtar")
 	for page, text := range readMatching(t, "docs", "start/*.md", "concepts/*.md", "guides/*.md", "operating/*.md",
-		"reference/hosts.md", "reference/clocks.md", "reference/nodes.md") {
+		"reference/cluster.md") {
 		blocks := clitest.RunnableBlock.FindAllStringSubmatch(text, -1)
 		var selected []int
 		for _, script := range scripts {

@@ -54,10 +54,9 @@ func TestDirectoryServicesAreFound(t *testing.T) {
 }
 
 // A reader who mixes both forms creates a second identity, and stops the service's mail. So the manual and the examples
-// show services only with credentials files, and leave the other form to one page.
+// show services only with credentials files, and leave the other form to the last section of one page.
 func TestPagesTeachCredentialsFiles(t *testing.T) {
 	exempt := []string{
-		"docs/reference/identity-directories.md",
 		"docs/reference/cli.md", // It has the help of the commands for directories.
 	}
 	repository := os.DirFS("../..")
@@ -74,7 +73,11 @@ func TestPagesTeachCredentialsFiles(t *testing.T) {
 			if slices.Contains(exempt, name) || strings.HasSuffix(name, "_test.go") {
 				continue
 			}
-			for _, place := range findDirectoryServices(readFile(t, path.Join("../..", name))) {
+			text := readFile(t, path.Join("../..", name))
+			if name == "docs/reference/identities.md" {
+				text, _, _ = strings.Cut(text, "\n## Identity directories\n")
+			}
+			for _, place := range findDirectoryServices(text) {
 				t.Errorf("%s: use a credentials file, or list the name in operatorNames: %s", name, place)
 			}
 		}

@@ -27,7 +27,7 @@ def test_the_released_names_and_parameters_stay() -> None:
     missing = sorted(promised - present)
     assert not missing, "\n".join(["released, and gone or changed:", *missing])
     if IS_RELEASE:
-        PROMISES.write_text("".join(f"{line}\n" for line in sorted(select_shown(present))))
+        PROMISES.write_text("".join(f"{line}\n" for line in sorted(promised.union(select_shown(present)))))
     else:
         assert promised
 

@@ -18,7 +18,7 @@ func checkMetricsNamed(t *testing.T, metrics string) {
 	named := regexp.MustCompile(`\b(sealmq_[a-z_]+)(?:\{(\w+="\w+"))?`)
 	for _, file := range []string{
 		"operating/install.md", "operating/deploy.md", "operating/access-control.md", "operating/keys.md",
-		"operating/nodes.md", "operating/node-repair.md", "reference/clocks.md", "operating/monitoring.md",
+		"operating/nodes.md", "operating/node-repair.md", "reference/cluster.md", "operating/monitoring.md",
 		"../deploy/monitoring/alerts.yml", "../deploy/monitoring/dashboard.json",
 	} {
 		for _, m := range named.FindAllStringSubmatch(string(Try(os.ReadFile("../../../docs/"+file)).In(t)), -1) {
