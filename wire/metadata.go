@@ -18,7 +18,7 @@ type MetadataReply struct {
 	Options Options
 }
 
-// MetadataItem describes the records of one kind. docs/reference/metadata.md lists the kinds.
+// MetadataItem describes the records of one kind. docs/reference/audit.md lists the kinds.
 type MetadataItem struct {
 	Kind                    string
 	Count                   uint64

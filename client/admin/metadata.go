@@ -11,7 +11,7 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-// Metadata describes the records of one kind that the cluster holds about a principal. docs/reference/metadata.md lists
+// Metadata describes the records of one kind that the cluster holds about a principal. docs/reference/audit.md lists
 // the kinds.
 type Metadata struct {
 	Kind        string

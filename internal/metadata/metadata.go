@@ -1,5 +1,5 @@
 // Package metadata names the kinds of metadata that a cluster holds about a principal, and says what happens to each
-// when the principal's metadata is erased. Nodes and the command line share it. docs/reference/metadata.md lists the
+// when the principal's metadata is erased. Nodes and the command line share it. docs/reference/audit.md lists the
 // kinds for users.
 package metadata
 

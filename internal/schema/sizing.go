@@ -1,6 +1,6 @@
 package schema
 
-// The memory that a node may need beside limits.memory. docs/reference/hosts.md states these figures, and the Helm
+// The memory that a node may need beside limits.memory. docs/reference/cluster.md states these figures, and the Helm
 // chart sizes a pod by them.
 const (
 	// ProcessMemoryBytes covers the program, the stores' write buffers, a running backup and garbage.

@@ -13,7 +13,7 @@ type Difference struct {
 	Text string `json:"text"`
 }
 
-// RestoreDifferences are all intended differences. docs/reference/restore.md has the same list, and the test that
+// RestoreDifferences are all intended differences. docs/reference/backups.md has the same list, and the test that
 // compares the listings of a restored cluster accepts no others.
 var RestoreDifferences = []Difference{
 	{"later_changes", "Messages, acks, audit events and changes after the backup are lost, unless the ledger has them"},

@@ -592,7 +592,7 @@ func (r *Renewal) reportMissingCertificates() (items []Item) {
 		message := fmt.Sprintf("%s has grants or mailboxes, but no certificate in the CA directory. Copy its "+
 			"client.crt or credentials file here and run: sealmq renew FILE. If it is no longer used, end its "+
 			"access: sealmq block %[1]s. After a restore with --new-ca, it needs a new certificate: see "+
-			"docs/reference/restore.md", name)
+			"docs/reference/backups.md", name)
 		if r.surveyed.owners[name] {
 			r.report.addOutcome(name, &ca.Error{Kind: ca.NotFound, Message: message})
 		} else { // A grant can be made before its service exists.

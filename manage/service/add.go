@@ -283,7 +283,7 @@ func (a *addition) findCertificate(ctx context.Context, keys publicKeys) (*pki.C
 			"docs/operating/service-keys.md#a-lost-identity"
 		if a.From != "" || a.Request != nil {
 			hint = "a different service needs another name. To move this one from another cluster, see " +
-				"docs/reference/exports.md#move-an-identity. If its keys are lost, see " +
+				"docs/reference/backups.md#move-an-identity. If its keys are lost, see " +
 				"docs/operating/service-keys.md#a-lost-identity"
 		}
 		err = fail.Exists("the name "+a.Name+" is in use", hint)

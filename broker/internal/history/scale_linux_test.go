@@ -26,7 +26,7 @@ func readLiveHeap() float64 {
 }
 
 // BenchmarkScale runs the history for two minutes, on top of a full day. The node leads 100,000 mailboxes, all of which
-// have a backlog, and traffic in every step. docs/reference/history.md has the command.
+// have a backlog, and traffic in every step. docs/reference/cluster.md has the command.
 func BenchmarkScale(b *testing.B) {
 	const groups, mailboxes, steps = 4, 25_000, 12
 	n := newTestNode(b, groups, mailboxes)

@@ -135,8 +135,8 @@ func (s *Service) Collectors() []prometheus.Collector {
 	return []prometheus.Collector{s.Certificates, &s.senders}
 }
 
-// CountSenders returns the services whose signed names are missing or expire soon, if signed names are enforced. The
-// result may be from an earlier call.
+// CountSenders returns the services whose signed names are missing or expire soon. The result may be from an earlier
+// call.
 func (s *Service) CountSenders() wire.SenderNames { return s.senders.countOrRepeat() }
 
 // Refusal is an error that a request has caused, with the code and the detail for its client.

@@ -87,7 +87,7 @@ func (n *senderCounter) listServices(now time.Time) (lasting map[string]bool) {
 }
 
 var servicesMetric = prometheus.NewDesc("sealmq_services",
-	"Services whose signed name is missing or expires soon, if signed names are enforced.", []string{"trouble"}, nil)
+	"Services whose signed name is missing or expires soon.", []string{"trouble"}, nil)
 
 func (n *senderCounter) Describe(to chan<- *prometheus.Desc) { to <- servicesMetric }
 

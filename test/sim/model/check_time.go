@@ -30,7 +30,7 @@ func checkDelay(x *message) string {
 }
 
 // checkTTL requires that nodes stop at the TTL. During a clock hold and after a requeue, only the receivers stop, by
-// the sealed expiry time (docs/reference/clocks.md, "Clock hold").
+// the sealed expiry time (docs/reference/cluster.md, "Clock hold").
 func checkTTL(x *message) string {
 	for _, d := range x.deliveries {
 		s := x.lastSend()

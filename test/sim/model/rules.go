@@ -81,7 +81,7 @@ var rules = []*Rule{
 	{"a mailbox stays within its size limits", "guides/mailboxes.md#size-limits-and-full-mailboxes", checkSize},
 	{"a mailbox leases no more than max-leased", "reference/delivery.md#delivery-limits", checkMaxLeased},
 	{"a mailbox stays within its delivery rate", "reference/delivery.md#delivery-limits", checkDeliveryRate},
-	{"a sender stays within its rate limit", "operating/access-control.md#bursts", checkRate},
+	{"a sender stays within its rate limit", "operating/access-control.md#rate-limits", checkRate},
 }
 
 // Check applies the rules to the history of a mailbox. It also returns the violations that were found when

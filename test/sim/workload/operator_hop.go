@@ -11,7 +11,7 @@ import (
 )
 
 // The operations of this file surround a hop, in which the whole cluster is down for days or months. They check
-// docs/reference/clocks.md, and need a healthy cluster.
+// docs/reference/cluster.md, and need a healthy cluster.
 
 var (
 	holdKept      = world.DeclareRare("expiry and delay held after a hop")

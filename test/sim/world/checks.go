@@ -142,7 +142,7 @@ func (w *World) CheckBodies(ctx context.Context) bool {
 var replicasCompared = Declare("replicas compared and found equal")
 
 // AwaitFloor checks a cluster from which all mailboxes were deleted. It fails the run unless no mailbox and no live
-// byte is left, and each node shrinks to the size that docs/reference/hosts.md gives for an idle node.
+// byte is left, and each node shrinks to the size that docs/reference/cluster.md gives for an idle node.
 func (w *World) AwaitFloor(ctx context.Context) bool {
 	began := time.Now()
 	return w.awaitAll(ctx, floorWithin, "empty", func(p *process) string {

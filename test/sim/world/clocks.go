@@ -24,7 +24,7 @@ type Skew struct {
 	// Behind and Ahead apply to whatever starts: timestamps, TTLs, delays and leases.
 	Behind, Ahead time.Duration
 	// Expiry is how far ahead the time may have been that expires messages and makes them due. Unlike Ahead, it omits
-	// the jumps that docs/reference/clocks.md promises to hold.
+	// the jumps that docs/reference/cluster.md promises to hold.
 	Expiry time.Duration
 	// Held is true if a clock hold may have been in force.
 	Held bool

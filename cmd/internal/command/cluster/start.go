@@ -32,7 +32,7 @@ The command also says whether the packaged timer on this machine renews the cert
 
 // runningHint is for a cluster that has a running node, and does not work.
 const runningHint = "the cluster has been started: see sealmq doctor. If it is new, and has no quorum because only " +
-	"some nodes were installed from bundles, see docs/reference/hosts.md#the-first-start"
+	"some nodes were installed from bundles, see docs/reference/cluster.md#the-first-start"
 
 func newClusterStart(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
