@@ -33,8 +33,8 @@ var flowing = flag.Int("flowing", 200, "MiB of messages that flow through a node
 // fullJournal keeps everything that is sent in the journal.
 const fullJournal = "segment = \"16MiB\"\ngrace = \"10m\"\nmax = \"16GiB\"\n"
 
-// A node takes no more memory than docs/reference/cluster.md says, however much waits in its journal: beside a node that
-// catches up, after a restart of all nodes, and with a receiver that reads nothing.
+// A node takes no more memory than docs/reference/cluster.md says, however much waits in its journal: beside a node
+// that catches up, after a restart of all nodes, and with a receiver that reads nothing.
 func TestMemoryIsBounded(t *testing.T) {
 	c := newCluster(t, fullJournal)
 	service := c.connect("prove")
@@ -102,8 +102,8 @@ const (
 	backupEvery   = 10 * time.Second
 )
 
-// A node stays within the memory and the disk space that docs/reference/cluster.md states, and doctor agrees, while keyed
-// messages flow through its four groups beside frequent backups.
+// A node stays within the memory and the disk space that docs/reference/cluster.md states, and doctor agrees, while
+// keyed messages flow through its four groups beside frequent backups.
 func TestSteadyFlowIsBounded(t *testing.T) {
 	dir, binary := filepath.Join(t.TempDir(), "cluster"), build(t, "../..")
 	initialize(t, binary, dir, 1, "--groups", "4")

@@ -111,7 +111,7 @@ func TestArchivesHaveTheDeploymentFilesInDocs(t *testing.T) {
 			t.Errorf("%s is missing", name)
 		}
 	}
-	if !bytes.Contains(all["docs/operating/deploy.md"], []byte("](../deploy/sealmq.service)")) {
+	if !bytes.Contains(all["docs/reference/cluster.md"], []byte("](../deploy/sealmq.service)")) {
 		t.Error("the manual does not lead to the unit")
 	}
 }
