@@ -87,7 +87,8 @@ func TestVerdicts(t *testing.T) {
 	want := map[string]string{
 		"done": "", "failed": "delayed 1", "not_now": "delayed 0", "never_again": "dead 1", "interrupted": "ready 0",
 	}
-	rows := regexp.MustCompile("(?m)^\\| `(\"verdict\": \"(\\w+)\".*?)` \\|").FindAllStringSubmatch(readWorkerSection(t), -1)
+	verdictRow := regexp.MustCompile("(?m)^\\| `(\"verdict\": \"(\\w+)\".*?)` \\|")
+	rows := verdictRow.FindAllStringSubmatch(readWorkerSection(t), -1)
 	if len(rows) != len(want) {
 		t.Fatalf("the reference shows %d verdicts", len(rows))
 	}

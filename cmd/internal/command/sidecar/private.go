@@ -26,6 +26,9 @@ const (
 )
 
 // runPrivate serves the processes that hold the other end of standard input, until the last of them has closed it.
+//
+// A client package starts "sealmq -o json sidecar --private DIR" with a token in $SEALMQ_SIDECAR_TOKEN, and a DIR with
+// the mode 700. One line of output says that DIR/api.sock listens, even if another sidecar already serves it.
 func (s *command) runPrivate(cmd *cobra.Command, args []string) error {
 	// A supervisor signals the application and its children together, and the application still has jobs to finish.
 	signal.Ignore(syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGPIPE)
