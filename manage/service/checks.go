@@ -92,3 +92,27 @@ func (f *File) refuseOutdated(signer *ca.Organisation, holder string) error {
 	}
 	return fail.Exists("the organisation has signed another identity key than that in "+f.out.Path, hint)
 }
+
+// refuseReplaced returns an error if the file has the signed key, but not the unsigned successor that the organisation
+// has noted. Deploying such a copy would overwrite the key of the mailboxes. signer may be nil.
+func (f *File) refuseReplaced(signer *ca.Organisation, holder string) error {
+	if signer == nil || f.Parts[credentials.Identity] == nil {
+		return nil
+	}
+	_, own, _, err := envelope.PublicIdentity(f.Parts[credentials.Identity])
+	if err != nil {
+		return err
+	}
+	signed, err := signer.Name(holder)
+	if signed == nil || signed.Key != own {
+		return err
+	}
+	successor := signer.FindSuccessor(signed)
+	isSuccessor := func(key [32]byte) bool { return envelope.Fingerprint(key) == successor }
+	if successor == "" || slices.ContainsFunc(ca.ListIdentityKeys(f.Parts), isSuccessor) {
+		return nil
+	}
+	return fail.Exists(fmt.Sprintf("the key %s has replaced the identity key in %s", successor, f.out.Path),
+		"do not deploy this copy, but update the one that the service uses. If nobody has rekeyed, a thief may have, "+
+			"so replace all keys: sealmq service update FILE --stolen")
+}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -14,6 +15,8 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/credentials"
+	"github.com/sealmq/sealmq/manage/ca"
+	"github.com/sealmq/sealmq/manage/renewal"
 	"github.com/sealmq/sealmq/test/harness"
 )
 
@@ -240,5 +243,27 @@ func TestImmediateRekeyShutsOutThePreparedFile(t *testing.T) {
 		}
 		s.deploy("billing", "prepared")
 		harness.Eventually(s, "recovery", func() bool { return handled.Load() == 1 && mounted.Health().Err == nil })
+	})
+}
+
+// Deploying the copy would overwrite the only file that has the key of the mailboxes.
+func TestUpdateRefusesACopyFromBeforeAnUnsignedRekey(t *testing.T) {
+	simulate(t, func(s site) {
+		s.deploy("billing", "host")
+		billing := s.connect("host")
+		s.create(billing, "billing.in")
+		s.ok(billing.Close())
+		s.ok(s.rekey(s.ctx, "host", client.FromContext(s.path("host"))))
+		signer, err := ca.OpenOrganisation(s.ca)
+		s.ok(err)
+		s.ok(renewal.LearnFromMailboxes(s.ctx, s.world.Admin(), signer))
+
+		err = s.change("billing", func(f *File) error {
+			return Update{File: f}.FromCA(s.ctx, s.ca, s.world.Admin(), false)
+		})
+		if err == nil || !strings.Contains(err.Error(), envelope.Fingerprint(s.keyOf("host"))) {
+			s.Errorf("the update of the outdated copy: %v", err)
+		}
+		s.update("host", false)
 	})
 }

@@ -265,8 +265,13 @@ func (u Update) checkService(ctx context.Context, caDir string, issued *ca.Certi
 	if err != nil {
 		return err
 	}
-	if err := u.refuseOutdated(signer, issued.Name.ID); err != nil || !newKey || u.Confirmed {
+	switch err := u.refuseOutdated(signer, issued.Name.ID); {
+	case err != nil:
 		return err
+	case !newKey:
+		return u.refuseReplaced(signer, issued.Name.ID)
+	case u.Confirmed:
+		return nil
 	}
 	return refuseRemoved(ctx, issued, operator)
 }
