@@ -33,9 +33,10 @@ SLOWEST = ./cmd/sealmq ./test/race/clustertest ./test/full/clustertest ./client
 PLAIN = $(SLOWEST) $(filter-out %/toolstest ./test/prove ./test/repo $(DATABASE) $(SLOWEST),$(PACKAGES))
 QUICK = $(filter $(CORE),$(PLAIN))
 FULL = $(filter-out $(CORE) $(SMOKE) ./test/race/%,$(PLAIN))
-# With SHORT, these packages meet the race detector only inside clusters and clients: their own tests are slow under
-# it, and nearly all run in one goroutine.
-RACED_INDIRECTLY = $(if $(SHORT),./broker/machine ./envelope ./storage ./storage/sealedfs ./test/sim/%)
+# With SHORT, these packages meet the race detector only inside whole clusters. Their own tests are slow under it, and
+# make test or make test-full runs them.
+RACED_INDIRECTLY = $(if $(SHORT),./broker/machine ./broker/internal/% ./client ./envelope ./internal/% ./manage/% ./storage \
+  ./storage/sealedfs ./test/sim/%)
 # With SHORT, these do not meet it at all. make release-check races them.
 RACED_FOR_A_RELEASE = $(if $(SHORT),./test/full/% ./web% ./bench ./client/examples/% ./client/conformance%)
 UNRACED = ./broker/layout ./cmd/% ./wire% ./test/sim ./test/testkit% $(RACED_FOR_A_RELEASE) %/metamorphictest \
@@ -481,7 +482,7 @@ prove: ## power cuts, kills, partitions, damaged files, upgrades and checked his
 
 prove-sample: ## CI's share of the proof: a few faults of each kind, the data of all releases, and an upgrade from the last
 	$(GOTEST) -count=1 -vet=off -parallel 4 -timeout $(TIMEOUT_MINUTES)m ./test/prove -cuts 5 -faults 3 -operations 50000 \
-	  -run 'PowerCuts|Kills|Histories|Partitions|Damaged|Backups|ReleasedData|KilledReleases|LatestRelease|EveryListing|RollingUpgrade|ClientsUpgrade|BelowTheFloor|TwoOfThree|DevSurvivesSleep'
+	  -run 'PowerCuts|Kills|Histories|Partitions|Damaged|Backups|ReleasedData|KilledReleases|LatestRelease|EveryListing|RollingUpgrade|ClientsUpgrade|TwoOfThree|DevSurvivesSleep'
 
 sim: ## whole clusters through faults in simulated time, for two or three CPU minutes; SEED= repeats one; SEEDS=, FOR= or CUTS= for more; EXACT=1 for exact replay
 	@$(SIM) $(if $(PROFILE),-profile $(PROFILE)) $(if $(SEED),-test.run '^TestSchedule$$' -seed $(SEED) -trace -,\
