@@ -50,11 +50,20 @@ func (h host) checkMail() {
 
 func (h host) install() {
 	h.installPackage()
+	h.checkRenewalTimer()
 	h.onCA(h.readBlocks(deployPage, "sealmq init", "node install", "service add") +
 		"sealmq --context ~/shop.creds send billing.orders 'order 18'")
 	h.onNode("systemctl reload sealmq")
 	h.await("journalctl --unit=sealmq --grep='reloaded certificates'")
 	h.rotateRootKey()
+}
+
+// checkRenewalTimer checks that the package has turned the timer on, and that its job does not fail without CAs.
+func (h host) checkRenewalTimer() {
+	h.Helper()
+	h.expect(h.onNode("systemctl is-enabled sealmq-renew.timer; systemctl is-active sealmq-renew.timer"),
+		`^enabled\nactive\n$`)
+	h.onNode("systemctl start sealmq-renew")
 }
 
 func (h host) rotateRootKey() {
