@@ -61,50 +61,11 @@ func refuseRemoved(ctx context.Context, c *ca.Certificate, operator *client.Clie
 // hasGrants reports whether a principal, which may be nil, has any grant.
 func hasGrants(p *admin.Principal) bool { return p != nil && p.Grants > 0 }
 
-// refuseOutdated returns an error if the organisation, which may be nil, has signed an identity key that is neither the
-// file's nor one of its predecessors.
+// refuseOutdated returns an error if the organisation, which may be nil, knows a later identity key than the file's.
+// That key may still be unsigned. Deploying such a copy would overwrite the key of the mailboxes.
 func (f *File) refuseOutdated(signer *ca.Organisation, holder string) error {
-	if signer == nil || f.Parts[credentials.Identity] == nil {
-		return nil
-	}
-	_, key, sealed, err := envelope.PublicIdentity(f.Parts[credentials.Identity])
-	if err != nil {
-		return err
-	}
-	signed, err := signer.FindWaitingName(holder)
-	if signed == nil && err == nil {
-		signed, err = signer.Name(holder)
-	}
-	if err != nil || signed == nil || signed.Key == key || ca.Succeeds(f.Parts, signed.Key) {
-		return err
-	}
-	history, err := signer.History()
-	if err != nil {
-		return err
-	}
-	hint := "it is unchanged. Use the newest copy of the file"
-	if !slices.ContainsFunc(history, func(s *org.Statement) bool { return s.Subject == holder && s.Key == key }) {
-		if sealed && f.Parts[credentials.Lineage] != nil {
-			return nil // Only the passphrase would show the predecessors.
-		}
-		hint += fmt.Sprintf(". If this is the newest, first sign it in place of the other: sealmq org sign %s "+
-			"%x", holder, key)
-	}
-	return fail.Exists("the organisation has signed another identity key than that in "+f.out.Path, hint)
-}
-
-// refuseReplaced returns an error if the file has the signed key, but not the unsigned successor that the organisation
-// has noted. Deploying such a copy would overwrite the key of the mailboxes. signer may be nil.
-func (f *File) refuseReplaced(signer *ca.Organisation, holder string) error {
-	if signer == nil || f.Parts[credentials.Identity] == nil {
-		return nil
-	}
-	_, own, _, err := envelope.PublicIdentity(f.Parts[credentials.Identity])
-	if err != nil {
-		return err
-	}
-	signed, err := signer.Name(holder)
-	if signed == nil || signed.Key != own {
+	signed, err := f.checkSignedKey(signer, holder)
+	if signed == nil {
 		return err
 	}
 	successor := signer.FindSuccessor(signed)
@@ -115,4 +76,41 @@ func (f *File) refuseReplaced(signer *ca.Organisation, holder string) error {
 	return fail.Exists(fmt.Sprintf("the key %s has replaced the identity key in %s", successor, f.out.Path),
 		"do not deploy this copy, but update the one that the service uses. If nobody has rekeyed, a thief may have, "+
 			"so replace all keys: sealmq service update FILE --stolen")
+}
+
+// checkSignedKey returns an error if the organisation, which may be nil, has signed an identity key that is neither the
+// file's nor one of its predecessors. It returns the signed name if that has the file's own key.
+func (f *File) checkSignedKey(signer *ca.Organisation, holder string) (*org.Statement, error) {
+	if signer == nil || f.Parts[credentials.Identity] == nil {
+		return nil, nil
+	}
+	_, key, sealed, err := envelope.PublicIdentity(f.Parts[credentials.Identity])
+	if err != nil {
+		return nil, err
+	}
+	signed, err := signer.FindWaitingName(holder)
+	if signed == nil && err == nil {
+		signed, err = signer.Name(holder)
+	}
+	switch {
+	case err != nil || signed == nil:
+		return nil, err
+	case signed.Key == key:
+		return signed, nil
+	case ca.Succeeds(f.Parts, signed.Key):
+		return nil, nil
+	}
+	history, err := signer.History()
+	if err != nil {
+		return nil, err
+	}
+	hint := "it is unchanged. Use the newest copy of the file"
+	if !slices.ContainsFunc(history, func(s *org.Statement) bool { return s.Subject == holder && s.Key == key }) {
+		if sealed && f.Parts[credentials.Lineage] != nil {
+			return nil, nil // Only the passphrase would show the predecessors.
+		}
+		hint += fmt.Sprintf(". If this is the newest, first sign it in place of the other: sealmq org sign %s "+
+			"%x", holder, key)
+	}
+	return nil, fail.Exists("the organisation has signed another identity key than that in "+f.out.Path, hint)
 }

@@ -258,11 +258,17 @@ func TestUpdateRefusesACopyFromBeforeAnUnsignedRekey(t *testing.T) {
 		s.ok(err)
 		s.ok(renewal.LearnFromMailboxes(s.ctx, s.world.Admin(), signer))
 
-		err = s.change("billing", func(f *File) error {
-			return Update{File: f}.FromCA(s.ctx, s.ca, s.world.Admin(), false)
-		})
-		if err == nil || !strings.Contains(err.Error(), envelope.Fingerprint(s.keyOf("host"))) {
-			s.Errorf("the update of the outdated copy: %v", err)
+		update := func(newKey bool) error {
+			return s.change("billing", func(f *File) error {
+				return Update{File: f}.FromCA(s.ctx, s.ca, s.world.Admin(), newKey)
+			})
+		}
+		reissue := s.spec("billing", "shop.>")
+		reissue.Reissue = true
+		for i, err := range []error{update(false), update(true), s.operator().Add(s.ctx, reissue)} {
+			if err == nil || !strings.Contains(err.Error(), envelope.Fingerprint(s.keyOf("host"))) {
+				s.Errorf("command %d on the outdated copy: %v", i, err)
+			}
 		}
 		s.update("host", false)
 	})

@@ -89,7 +89,7 @@ func (t *stolenKeyReplacement) checkFile(ctx context.Context) (err error) {
 		return t.adviseBlocking(err)
 	}
 	if !t.Confirmed {
-		if err := t.refuseOutdated(t.signer, t.name); err != nil {
+		if _, err := t.checkSignedKey(t.signer, t.name); err != nil { // An unsigned successor may be the thief's.
 			return fail.Advise(err, "use the newest copy of the file. If the signed key is the thief's, add --yes")
 		}
 		if err := refuseRemoved(ctx, t.issued, t.operator); err != nil {

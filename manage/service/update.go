@@ -265,13 +265,8 @@ func (u Update) checkService(ctx context.Context, caDir string, issued *ca.Certi
 	if err != nil {
 		return err
 	}
-	switch err := u.refuseOutdated(signer, issued.Name.ID); {
-	case err != nil:
+	if err := u.refuseOutdated(signer, issued.Name.ID); err != nil || !newKey || u.Confirmed {
 		return err
-	case !newKey:
-		return u.refuseReplaced(signer, issued.Name.ID)
-	case u.Confirmed:
-		return nil
 	}
 	return refuseRemoved(ctx, issued, operator)
 }
