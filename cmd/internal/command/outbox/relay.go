@@ -72,7 +72,8 @@ func checkConfig(config outbox.Config) error {
 	}
 	for _, path := range config.FormerCredentials {
 		if _, _, _, err := client.PublicIdentity(path); err != nil {
-			return fail.Usage("--former-credentials: %v", err)
+			return fail.WithHint(fail.Usage("--former-credentials: %v", err),
+				"name the credentials file of the former service, or its identity.key")
 		}
 	}
 	return nil
