@@ -30,6 +30,7 @@ type authenticator struct {
 	flags      protocol.AuthenticatorFlags
 	counter    uint32
 	origin     string // by default that of the site
+	isUnsorted bool   // the first two fields of its public key are not in CBOR's canonical order
 }
 
 func newAuthenticator() *authenticator {
@@ -76,8 +77,12 @@ func (b *browser) createPasskey(a *authenticator, invitation string, fields ...s
 	client, own := a.data(b, "webauthn.create", o.Options.Challenge)
 	own[32] |= byte(protocol.FlagAttestedCredentialData)
 	point := get(a.key.PublicKey.Bytes())
-	own = slices.Concat(binary.BigEndian.AppendUint16(append(own, make([]byte, 16)...), uint16(len(a.id))), a.id,
-		get(webauthncbor.Marshal(map[int]any{1: 2, 3: -7, -1: 1, -2: point[1:33], -3: point[33:]})))
+	public := get(webauthncbor.Marshal(map[int]any{1: 2, 3: -7, -1: 1, -2: point[1:33], -3: point[33:]}))
+	if a.isUnsorted {
+		public = slices.Concat(public[:1], public[3:5], public[1:3], public[5:])
+	}
+	own = binary.BigEndian.AppendUint16(append(own, make([]byte, 16)...), uint16(len(a.id)))
+	own = slices.Concat(own, a.id, public)
 	object := get(webauthncbor.Marshal(map[string]any{"fmt": "none", "attStmt": map[string]any{}, "authData": own}))
 	return b.post("/new/passkey", append(fields, "invitation", invitation, "ticket", o.Ticket, "response",
 		a.credential(map[string]string{"clientDataJSON": b64(client), "attestationObject": b64(object)}))...)
@@ -136,6 +141,7 @@ func TestPasskeyMustProveItsUser(t *testing.T) {
 func TestAuthenticatorsDifferAndChange(t *testing.T) {
 	s := start(t)
 	b, key := s.browser(), newAuthenticator()
+	key.isUnsorted = true
 	b.createPasskey(key, s.invite("ann")).leadsTo("/")
 	const eligible, backedUp = protocol.FlagBackupEligible, protocol.FlagBackupState
 	for _, step := range []struct {

@@ -23,6 +23,9 @@ var (
 	ErrCopied     = errors.New("the counter of the passkey has not grown, so the passkey may have been copied")
 )
 
+// anyKeyOrder accepts the authenticators that do not sort the keys of their CBOR maps.
+var anyKeyOrder = protocol.WithResponsePolicy(protocol.ResponsePolicy{AllowNonCanonicalKeyOrder: true})
+
 // Party is the relying party for one URL.
 type Party struct {
 	library *webauthn.WebAuthn
@@ -83,7 +86,7 @@ func (p *Party) BeginCreate(a *account.Account) (options any, c *Ceremony, err e
 
 // FinishCreate verifies the JSON form of a new credential.
 func (p *Party) FinishCreate(name string, c *Ceremony, response string, now time.Time) (account.Passkey, error) {
-	parsed, err := protocol.ParseCredentialCreationResponseBytes([]byte(response))
+	parsed, err := protocol.ParseCredentialCreationResponseBytes([]byte(response), anyKeyOrder)
 	if err != nil {
 		return account.Passkey{}, refused(err)
 	}
@@ -135,7 +138,7 @@ type Assertion struct {
 
 // ParseAssertion reads the JSON form of an assertion.
 func ParseAssertion(response string) (Assertion, error) {
-	parsed, err := protocol.ParseCredentialRequestResponseBytes([]byte(response))
+	parsed, err := protocol.ParseCredentialRequestResponseBytes([]byte(response), anyKeyOrder)
 	if err != nil {
 		return Assertion{}, refused(err)
 	}
