@@ -3,7 +3,7 @@ import { hostname } from 'node:os'
 import { SealMQError } from '../error.js'
 
 /** A bundled program cannot read package.json, so "make generate" copies the version from internal/release. */
-const VERSION = '0.8.0-dev'
+const VERSION = '0.8.0'
 
 /** Nodes keep 128 bytes. That many characters always fit into a hello. */
 const LABEL_MAX = 128
