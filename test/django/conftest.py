@@ -41,7 +41,6 @@ class Project:
             "PATH": f"{Path(sys.executable).parent}:{os.defpath}",
             "HOME": str(directory),
             "PYTHONUNBUFFERED": "1",
-            "PYTHONPYCACHEPREFIX": str(template.parent / "compiled"),
         }
         self._started = []
         with psycopg.connect(SERVER.geturl(), autocommit=True) as server:
@@ -122,11 +121,9 @@ class Project:
 @pytest.fixture(scope="session")
 def template(tmp_path_factory):
     directory = tmp_path_factory.mktemp("template")
-    variables = os.environ | {"PYTHONPYCACHEPREFIX": str(directory.parent / "compiled")}
-    variables.pop("PYTHONDONTWRITEBYTECODE", None)
 
     def run(*arguments):
-        subprocess.run([sys.executable, *arguments], cwd=directory, env=variables, check=True)
+        subprocess.run([sys.executable, *arguments], cwd=directory, check=True)
 
     run("-m", "django", "startproject", "mysite", ".")
     run("manage.py", "startapp", "shop")
