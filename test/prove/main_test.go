@@ -74,7 +74,7 @@ func TestMain(m *testing.M) {
 			*size *= longer
 		}
 	}
-	code := m.Run()
+	code := runWithSharedFiles(m)
 	verdict := "ok"
 	if len(proof.notRun) > *skips {
 		code = 1

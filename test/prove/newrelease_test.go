@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
-	"github.com/sealmq/sealmq/test/testkit"
 )
 
 var recorded = flag.String("release", "", "commit that is released: its build makes data for "+releasedData)
@@ -233,21 +232,4 @@ func initialize(t *testing.T, binary, dir string, nodes int, flags ...string) {
 	if out, err := init.CombinedOutput(); err != nil {
 		t.Fatalf("init: %v %s", err, out)
 	}
-}
-
-// sourceOf unpacks the source tree of a commit. If the repository's history does not go back so far, the test is
-// skipped, or fails in CI.
-func sourceOf(t *testing.T, commit string) (dir string) {
-	t.Helper()
-	archive := filepath.Join(t.TempDir(), "source.tar")
-	if out, err := exec.Command("git", "-C", "../..", "archive", "-o", archive, commit).CombinedOutput(); err != nil {
-		why := fmt.Sprintf("it needs the history back to %s, and git says: %s", commit, bytes.TrimSpace(out))
-		noteNotRun(t, why)
-		testkit.CannotRun(t, why)
-	}
-	dir = t.TempDir()
-	if out, err := exec.Command("tar", "-xf", archive, "-C", dir).CombinedOutput(); err != nil {
-		t.Fatalf("unpacking: %v %s", err, out)
-	}
-	return dir
 }
