@@ -11,7 +11,7 @@ RELEASE_GO = GOTOOLCHAIN=$(shell awk '$$1 == "toolchain" { print $$2 }' '$(CURDI
 GOVULNCHECK = golang.org/x/vuln/cmd/govulncheck@v1.11.0
 SYSTEMS = linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64
 # What make prove does with whole clusters, and may not leave out.
-PROOF = -clones 2000 -cuts 100 -faults 40 -partitions 32 -cells 108 -seeds 12 -backlog 1000000 -operations 1000000 -schedules 10 -waiting 2000 -relocating 30 -restores 6 -reshaping 3 -ended 10000000 -skips 0 -finish-all
+PROOF = -clones 2000 -cuts 100 -faults 40 -partitions 32 -cells 108 -seeds 12 -backlog 1000000 -operations 1000000 -schedules 10 -waiting 2000 -relocating 30 -restores 6 -reshaping 3 -ended 10000000 -skips 0 -all-data
 # CI replaces GOTEST with a program that also records the time of each test.
 GOTEST = $(GO) test
 # After this time, the tests of a package count as hung and print their stacks. CI lowers it.

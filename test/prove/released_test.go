@@ -43,8 +43,11 @@ const (
 	restoredBundle = "restored.bundle"
 )
 
-var finishAll = flag.Bool("finish-all", false,
-	`check the data of every release again after "upgrade finish", and not only that of the previous one`)
+var allData = flag.Bool("all-data", false,
+	`open every stored cluster, before and after "upgrade finish", and not only those of answerFiles`)
+
+// finishedInSample is the cluster with the limits and the retry orders of level 7, to which level 8 matters.
+const finishedInSample = "external-" + answersFile
 
 // The present build opens what a release has left on disk, with the clock at the same day, and commands give the same
 // answers: every message comes with its body, number and sender, and grants, keys, leases and ids of sends are known.
@@ -86,7 +89,7 @@ func TestReleasedData(t *testing.T) {
 				} else if finished || level < release.FloorLevel {
 					t.Fatalf("upgrade finished: %v, and the cluster has level %d", finished, level)
 				}
-				if !*finishAll && !strings.Contains(answers, previousRelease) {
+				if !*allData && filepath.Base(answers) != finishedInSample {
 					break
 				}
 			}
@@ -94,16 +97,23 @@ func TestReleasedData(t *testing.T) {
 	}
 }
 
-// answerFiles returns the file of answers about each cluster of each release.
+// answerFiles returns the files of answers about the stored clusters. Without -all-data, those are the clusters of the
+// previous release, and the oldest of each kind, whose release has introduced its formats.
 func answerFiles(t *testing.T) (all []string) {
 	t.Helper()
+	kinds := map[string]bool{}
 	for _, commit := range allReleases {
 		files, err := filepath.Glob(filepath.Join(releasedData, commit, "*"+answersFile))
 		must(t, err)
 		if len(files) == 0 {
 			t.Fatalf("%s has no data of %s", releasedData, commit)
 		}
-		all = append(all, files...)
+		for _, file := range files {
+			if kind := filepath.Base(file); *allData || commit == previousRelease || !kinds[kind] {
+				kinds[kind] = true
+				all = append(all, file)
+			}
+		}
 	}
 	return all
 }
