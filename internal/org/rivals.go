@@ -20,12 +20,12 @@ func (s *Statement) Rivals(other *Statement) bool {
 	if s.repeatsOwnName(other) || other.repeatsOwnName(s) {
 		return false
 	}
-	return slices.ContainsFunc(other.listPatterns(), s.Overlaps)
+	return slices.ContainsFunc(other.ListPatterns(), s.Overlaps)
 }
 
 // Overlaps reports whether a title covers a mailbox that matches a pattern.
 func (s *Statement) Overlaps(pattern string) bool {
-	return slices.ContainsFunc(s.listPatterns(), func(own string) bool { return PatternsOverlap(own, pattern) })
+	return slices.ContainsFunc(s.ListPatterns(), func(own string) bool { return PatternsOverlap(own, pattern) })
 }
 
 // repeatsOwnName reports whether a title gives its subject only what a shared title for {self} gives it anyway.
@@ -33,8 +33,8 @@ func (s *Statement) repeatsOwnName(shared *Statement) bool {
 	return shared.Resource == wire.OwnName && !s.ForMany() && shared.Entitles(s.Subject, s.Resource)
 }
 
-// listPatterns returns the patterns of all mailboxes that a title covers.
-func (s *Statement) listPatterns() []string {
+// ListPatterns returns the patterns of all mailboxes that a title covers.
+func (s *Statement) ListPatterns() []string {
 	if s.Resource == wire.OwnName {
 		return []string{s.Subject, s.Subject + ".>"}
 	}
@@ -89,6 +89,6 @@ func AllRivals(all []*Statement) iter.Seq2[*Statement, *Statement] {
 
 // findLiteralPrefix returns the tokens of a title's resource before the first wildcard, each followed by a dot.
 func (s *Statement) findLiteralPrefix() string {
-	pattern := s.listPatterns()[0] + ".>"
+	pattern := s.ListPatterns()[0] + ".>"
 	return pattern[:strings.IndexAny(pattern, "*>")]
 }

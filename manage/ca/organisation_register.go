@@ -13,6 +13,7 @@ import (
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/wire"
 )
 
 // statementFileOf returns the path that a signed name or title has in the register.
@@ -94,6 +95,18 @@ func (o *Organisation) Statements() ([]*org.Statement, error) {
 	names, unread := o.readStatements(signedNames)
 	titles, err := o.readStatements(signedTitles)
 	return append(names, titles...), errors.Join(unread, err)
+}
+
+// ListTitledPatterns returns the patterns of the mailboxes to which a service has a title.
+func (o *Organisation) ListTitledPatterns(name string) (patterns []string, err error) {
+	titles, err := o.readStatements(signedTitles)
+	for _, title := range titles {
+		if wire.Matches(title.Subject, name) {
+			own := org.Statement{Subject: name, Resource: title.Resource}
+			patterns = append(patterns, own.ListPatterns()...)
+		}
+	}
+	return patterns, err
 }
 
 // Name returns the statement for a name, or nil if it was never signed.

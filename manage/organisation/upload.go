@@ -50,7 +50,7 @@ func (o *Operator) learnSuccessors(ctx context.Context, found *ca.Organisation) 
 		return
 	}
 	_ = o.WithClient(ctx, func(ctx context.Context, c *client.Client) error { // The upload reports a failure.
-		return renewal.LearnFromMailboxes(ctx, c, found)
+		return renewal.LearnFromMailboxes(ctx, c, found, "")
 	})
 }
 

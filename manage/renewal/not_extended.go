@@ -72,15 +72,15 @@ func (r *Renewal) askMailboxes(ctx context.Context) error {
 		return err
 	}
 	defer c.Close()
-	return LearnFromMailboxes(ctx, c, r.signer)
+	return LearnFromMailboxes(ctx, c, r.signer, "")
 }
 
 // LearnFromMailboxes notes the successors that the mailboxes have in place of signed keys. A node cannot invent one,
-// because the former key must have signed it.
-func LearnFromMailboxes(ctx context.Context, c *client.Client, signer *ca.Organisation) error {
+// because the former key must have signed it. Unless pattern is empty, only the mailboxes that match it are read.
+func LearnFromMailboxes(ctx context.Context, c *client.Client, signer *ca.Organisation, pattern string) error {
 	signed, asked := map[string]*org.Statement{}, map[[32]byte]bool{{}: true}
 	var owners, mailboxes []string
-	for box, err := range c.Mailboxes(ctx, client.MailboxFilter{}) {
+	for box, err := range c.Mailboxes(ctx, client.MailboxFilter{Pattern: pattern}) {
 		if err != nil {
 			return err
 		}

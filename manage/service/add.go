@@ -144,7 +144,7 @@ func (o Operator) Add(ctx context.Context, spec Spec) (err error) {
 	if err := a.organisation.CheckRoom(a.Name, a.Owns...); err != nil {
 		return err
 	}
-	if err := a.inheritIdentity(); err != nil {
+	if err := a.inheritIdentity(ctx); err != nil {
 		return err
 	}
 	keys, err := a.findKeys()
@@ -158,7 +158,7 @@ func (o Operator) Add(ctx context.Context, spec Spec) (err error) {
 	if err != nil {
 		return err
 	}
-	if err := a.file.refuseOutdated(a.organisation, a.Name); err != nil {
+	if err := a.file.refuseOutdated(ctx, a.organisation, a.Name, a.Client); err != nil {
 		return err
 	}
 	if keys.tls == nil {
@@ -195,7 +195,7 @@ func (a *addition) checkNesting() error {
 }
 
 // inheritIdentity takes the identity of a service that moves from another cluster.
-func (a *addition) inheritIdentity() error {
+func (a *addition) inheritIdentity(ctx context.Context) error {
 	if a.From != "" {
 		source, err := a.file.inheritIdentity(a.From, a.Name)
 		if err != nil {
@@ -205,7 +205,7 @@ func (a *addition) inheritIdentity() error {
 			return fail.Usage("%s already belongs to this cluster: use the context of the new one", a.From)
 		}
 		copied := File{Parts: a.file.Parts, out: Output{Path: a.From}}
-		if err := copied.refuseOutdated(a.organisation, a.Name); err != nil && a.Reissue {
+		if err := copied.refuseOutdated(ctx, a.organisation, a.Name, nil); err != nil && a.Reissue {
 			return err // Without Reissue, the name may be that of another service.
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/manage/renewal"
 )
 
 // RefuseViewer keeps a viewer from signing something on this machine that the cluster would then refuse. deed is what
@@ -62,11 +63,18 @@ func refuseRemoved(ctx context.Context, c *ca.Certificate, operator *client.Clie
 func hasGrants(p *admin.Principal) bool { return p != nil && p.Grants > 0 }
 
 // refuseOutdated returns an error if the organisation, which may be nil, knows a later identity key than the file's.
-// That key may still be unsigned. Deploying such a copy would overwrite the key of the mailboxes.
-func (f *File) refuseOutdated(signer *ca.Organisation, holder string) error {
+// Deploying such a copy would overwrite the key of the mailboxes. That key may still be unsigned, so it is also looked
+// for in the mailboxes, unless operator is nil.
+func (f *File) refuseOutdated(ctx context.Context, signer *ca.Organisation, holder string, operator *client.Client,
+) error {
 	signed, err := f.checkSignedKey(signer, holder)
 	if signed == nil {
 		return err
+	}
+	if operator != nil {
+		if err := learnSuccessor(ctx, signer, holder, operator); err != nil {
+			return fmt.Errorf("cannot see whether %s has replaced its identity key: %w", holder, err)
+		}
 	}
 	successor := signer.FindSuccessor(signed)
 	isSuccessor := func(key [32]byte) bool { return envelope.Fingerprint(key) == successor }
@@ -76,6 +84,17 @@ func (f *File) refuseOutdated(signer *ca.Organisation, holder string) error {
 	return fail.Exists(fmt.Sprintf("the key %s has replaced the identity key in %s", successor, f.out.Path),
 		"do not deploy this copy, but update the one that the service uses. If nobody has rekeyed, a thief may have, "+
 			"so replace all keys: sealmq service update FILE --stolen")
+}
+
+// learnSuccessor notes the key that a service's mailboxes have in place of its signed one.
+func learnSuccessor(ctx context.Context, signer *ca.Organisation, holder string, operator *client.Client) error {
+	patterns, _ := signer.ListTitledPatterns(holder) // A renewal reports a damaged title, which may be another's.
+	for _, pattern := range patterns {
+		if err := renewal.LearnFromMailboxes(ctx, operator, signer, pattern); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // checkSignedKey returns an error if the organisation, which may be nil, has signed an identity key that is neither the

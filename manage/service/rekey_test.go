@@ -15,8 +15,6 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/credentials"
-	"github.com/sealmq/sealmq/manage/ca"
-	"github.com/sealmq/sealmq/manage/renewal"
 	"github.com/sealmq/sealmq/test/harness"
 )
 
@@ -248,28 +246,30 @@ func TestImmediateRekeyShutsOutThePreparedFile(t *testing.T) {
 
 // Deploying the copy would overwrite the only file that has the key of the mailboxes.
 func TestUpdateRefusesACopyFromBeforeAnUnsignedRekey(t *testing.T) {
-	simulate(t, func(s site) {
-		s.deploy("billing", "host")
-		billing := s.connect("host")
-		s.create(billing, "billing.in")
-		s.ok(billing.Close())
-		s.ok(s.rekey(s.ctx, "host", client.FromContext(s.path("host"))))
-		signer, err := ca.OpenOrganisation(s.ca)
-		s.ok(err)
-		s.ok(renewal.LearnFromMailboxes(s.ctx, s.world.Admin(), signer))
-
-		update := func(newKey bool) error {
+	update := func(newKey bool) func(site) error {
+		return func(s site) error {
 			return s.change("billing", func(f *File) error {
 				return Update{File: f}.FromCA(s.ctx, s.ca, s.world.Admin(), newKey)
 			})
 		}
-		reissue := s.spec("billing", "shop.>")
-		reissue.Reissue = true
-		for i, err := range []error{update(false), update(true), s.operator().Add(s.ctx, reissue)} {
-			if err == nil || !strings.Contains(err.Error(), envelope.Fingerprint(s.keyOf("host"))) {
-				s.Errorf("command %d on the outdated copy: %v", i, err)
+	}
+	reissue := func(s site) error {
+		spec := s.spec("billing", "shop.>")
+		spec.Reissue = true
+		return s.operator().Add(s.ctx, spec)
+	}
+	commands := map[string]func(site) error{"update": update(false), "new key": update(true), "reissue": reissue}
+	for name, command := range commands {
+		simulate(t, func(s site) {
+			s.deploy("billing", "host")
+			billing := s.connect("host")
+			s.create(billing, "billing.in")
+			s.ok(billing.Close())
+			s.ok(s.rekey(s.ctx, "host", client.FromContext(s.path("host"))))
+			if err := command(s); err == nil || !strings.Contains(err.Error(), envelope.Fingerprint(s.keyOf("host"))) {
+				s.Errorf("%s on the outdated copy: %v", name, err)
 			}
-		}
-		s.update("host", false)
-	})
+			s.update("host", false)
+		})
+	}
 }

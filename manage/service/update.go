@@ -265,7 +265,7 @@ func (u Update) checkService(ctx context.Context, caDir string, issued *ca.Certi
 	if err != nil {
 		return err
 	}
-	if err := u.refuseOutdated(signer, issued.Name.ID); err != nil || !newKey || u.Confirmed {
+	if err := u.refuseOutdated(ctx, signer, issued.Name.ID, operator); err != nil || !newKey || u.Confirmed {
 		return err
 	}
 	return refuseRemoved(ctx, issued, operator)
