@@ -55,7 +55,10 @@ func testQuotaCoversAllMailboxesOfAnOwner(t *testing.T) {
 		}
 	}
 	refusesAll()
-	boxes[2].Load(export).Fails(t, client.CodeFull)
+	// An import is retried until its deadline, which can meet an attempt. The outcome is then unknown.
+	if err := boxes[2].Load(export).Err; !errors.Is(err, client.CodeFull) || boxes[2].Show().Ready != 0 {
+		t.Errorf("the import ends with %v, and leaves %+v", err, boxes[2].Show())
+	}
 	s.Kill(s.LeaderOf(t, s.GroupOf(names[0])))
 	time.Sleep(5 * QuotaLag)
 	refusesAll()
