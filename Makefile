@@ -29,27 +29,21 @@ DATABASE = ./outbox% ./cmd/sealmq/outboxtest ./test/pipeline% ./test/frameworks 
 SMOKE = ./cmd/sealmq/smoketest
 CORE = ./broker% ./client ./client/admin ./client/internal/% ./envelope ./internal/% ./manage/% ./raftlog% ./storage% ./wire%
 # The slowest packages start first, so that they do not run alone at the end.
-SLOWEST = ./cmd/sealmq ./test/race/clustertest ./test/full/clustertest ./client
+SLOWEST = ./cmd/sealmq ./test/race/clustertest ./test/full/clustertest ./client ./client/clienttest
 PLAIN = $(SLOWEST) $(filter-out %/toolstest ./test/prove ./test/repo $(DATABASE) $(SLOWEST),$(PACKAGES))
 QUICK = $(filter $(CORE),$(PLAIN))
-FULL = $(filter-out $(CORE) $(SMOKE) ./test/race/%,$(PLAIN))
+# This is the share of make test-full with SHORT. make rekeys has the outages of a signing program.
+FULL = $(filter-out $(CORE) $(SMOKE) ./test/race/% %/signertest,$(PLAIN))
 # With SHORT, these packages meet the race detector only inside whole clusters. Their own tests are slow under it, and
 # make test or make test-full runs them.
-RACED_INDIRECTLY = $(if $(SHORT),./broker/machine ./broker/internal/% ./client ./envelope ./internal/% ./manage/% ./storage \
-  ./storage/sealedfs ./test/sim/%)
+RACED_INDIRECTLY = $(if $(SHORT),./broker/machine ./broker/internal/% ./client ./client/clienttest ./envelope ./internal/% \
+  ./manage/% ./storage ./storage/sealedfs ./test/sim/%)
 # With SHORT, these do not meet it at all. make release-check races them.
-RACED_FOR_A_RELEASE = $(if $(SHORT),./test/full/% ./web% ./bench ./client/examples/% ./client/conformance%)
+RACED_FOR_A_RELEASE = $(if $(SHORT),./test/full/% ./sidecar% ./web% ./bench ./client/examples/% ./client/conformance%)
 UNRACED = ./broker/layout ./cmd/% ./wire% ./test/sim ./test/testkit% $(RACED_FOR_A_RELEASE) %/metamorphictest \
   $(addprefix ./manage/,api fail ops parse provision report) $(RACED_INDIRECTLY) ./internal/sys/tomlfile \
   $(addprefix ./internal/,audit codec credentials org schema sys/prefetch tracecontext)
 RACED = $(filter-out $(UNRACED),$(PLAIN))
-# With SHORT, make test-full runs only those tests of these packages that the race detector skips. A skip outside a test
-# function gives the pattern .*, which selects all.
-MOSTLY_RACED = $(filter ./sidecar% ./client/clienttest,$(RACED))
-RACE_SKIPS = testkit\.(Not(InShort|Under))?Race
-MOSTLY_RACED_FILES = $(shell grep -lE '$(RACE_SKIPS)' $(wildcard $(MOSTLY_RACED:=/*_test.go)))
-SKIPPED_BY_RACE = awk -F'[ \050]' '/^func / { name = $$2 ~ /^Test/ ? $$2 : ".*" } /$(RACE_SKIPS)/ { print name }' \
-  $(MOSTLY_RACED_FILES) | paste -sd'|' -
 # Packages whose randomized tests have several sizes (testkit.Size), and all packages whose tests take -long.
 RANDOM = ./broker/machine ./broker/node ./raftlog ./raftlog/journal ./storage ./storage/sealedfs/... ./wire
 SOAK = $(RANDOM) ./client/clienttest ./test/race/... ./test/full/... ./broker/server ./broker/internal/census ./test/prove
@@ -169,8 +163,7 @@ test: ## the core packages, and a failover and a restore with real nodes
 	$(TEST) -count=1 $(SMOKE)
 
 test-full: ## all tests that need only Go, with more seeds; SHORT=-short for CI's share; RUN= for some
-	$(TEST) -count=1 $(if $(RUN),-run '$(RUN)') $(SHORT) $(if $(SHORT),$(filter-out $(if $(RUN),,$(MOSTLY_RACED)),$(FULL)),$(PLAIN))
-	$(if $(RUN),,$(if $(SHORT),$(TEST) -count=1 -short -run "^($$($(SKIPPED_BY_RACE)))$$" $(sort $(dir $(MOSTLY_RACED_FILES)))))
+	$(TEST) -count=1 $(if $(RUN),-run '$(RUN)') $(SHORT) $(if $(SHORT),$(FULL),$(PLAIN))
 
 # The packages that RACE exempts would allocate unseen by the detector, which then reports races on reused memory.
 test-race: export GOEXPERIMENT = nosizespecializedmalloc

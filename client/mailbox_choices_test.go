@@ -12,7 +12,6 @@ import (
 	"github.com/sealmq/sealmq/client/internal/keystore"
 	"github.com/sealmq/sealmq/client/internal/mailboxkeys"
 	"github.com/sealmq/sealmq/envelope"
-	"github.com/sealmq/sealmq/test/testkit"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -177,7 +176,6 @@ func TestOtherHostWithTheKeyringEndsLocalKeys(t *testing.T) {
 }
 
 func TestNodesCannotTurnExtensionsOnAgain(t *testing.T) {
-	testkit.NotInShortRace(t)
 	off := KeysLastSetting(false)
 	rollBack := func(c *chooser, old *fakeBox) { c.lie(func(b *fakeBox) { b.ring = old.ring }) }
 	for name, withdraw := range map[string]func(c *chooser, old *fakeBox){

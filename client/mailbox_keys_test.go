@@ -17,7 +17,6 @@ import (
 	"github.com/sealmq/sealmq/client/internal/mailboxkeys"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/sys/files"
-	"github.com/sealmq/sealmq/test/testkit"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -431,7 +430,6 @@ func exchangeFor(t *testing.T, days int, from, owner *Client) {
 // Key records were published after the backup. Senders that know them and senders that do not reach the owner, whatever
 // it still has, and keys go on rotating.
 func TestKeysAfterARestore(t *testing.T) {
-	testkit.NotInShortRace(t)
 	owners := []string{"running", "restarted", "empty", "empty, newer keyring", "local", "local, restarted"}
 	for _, owner := range owners {
 		for _, days := range []int{8, 36} {

@@ -6,12 +6,10 @@ import (
 
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/storage"
-	"github.com/sealmq/sealmq/test/testkit"
 )
 
 // More messages are due at one moment than a command can name. All of them become ready.
 func TestManyMessagesAreDueAtOnce(t *testing.T) {
-	testkit.NotInShortRace(t)
 	const batch, messages = 1024, machine.MaxRangeMessages + 1024
 	n := newFakeNode(t)
 	id := n.newBox(t, "ada", "a.box")

@@ -12,13 +12,11 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/client/clienttest"
-	"github.com/sealmq/sealmq/test/testkit"
 )
 
 const day = 24 * time.Hour
 
 func TestAdvance(t *testing.T) {
-	testkit.NotInShortRace(t)
 	t.Parallel()
 	cluster := clienttest.Start(t)
 	cluster.Advance(50 * day) // so that whatever goes by the machine's clock is wrong from the start

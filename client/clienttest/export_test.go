@@ -14,7 +14,6 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/clienttest"
-	"github.com/sealmq/sealmq/test/testkit"
 )
 
 func sure[T any](v T, err error) T {
@@ -26,7 +25,6 @@ func sure[T any](v T, err error) T {
 
 // A move between two real clusters, of a mailbox with holes, many sessions and the largest bodies.
 func TestMoveBetweenClusters(t *testing.T) {
-	testkit.NotInShortRace(t)
 	ctx, old, fresh := t.Context(), clienttest.Start(t), clienttest.Start(t)
 	owner := old.Client("billing")
 	sure(owner.CreateMailbox(ctx, "billing", client.Signed(), client.With(client.TTLSetting(60*24*time.Hour))))

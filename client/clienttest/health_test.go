@@ -16,7 +16,6 @@ import (
 	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/doctor"
 	"github.com/sealmq/sealmq/manage/ops"
-	"github.com/sealmq/sealmq/test/testkit"
 )
 
 // newsroom has the publisher shop, whose only permission is to send, and the subscribers ann and bob.
@@ -101,7 +100,6 @@ func (n *newsroom) publish(fails bool, opts ...client.SendOption) {
 }
 
 func TestLifeOfATitleIsSeen(t *testing.T) {
-	testkit.NotInShortRace(t)
 	t.Parallel()
 	n := newNewsroom(t)
 	n.wantEvent("^warning news.ann: .*sealmq org title ann news.ann")
@@ -136,7 +134,6 @@ func TestAnotherSignedKeyIsSeen(t *testing.T) {
 }
 
 func TestRefusedSendsAreSeen(t *testing.T) {
-	testkit.NotInShortRace(t)
 	t.Parallel()
 	n, ctx := newNewsroom(t), t.Context()
 	n.upload(n.signer.SignTitle("ann", "news.ann", 0))

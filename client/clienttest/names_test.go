@@ -19,7 +19,6 @@ import (
 	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/test/harness"
-	"github.com/sealmq/sealmq/test/testkit"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -223,7 +222,6 @@ func TestOneGrantForEveryOwnName(t *testing.T) {
 }
 
 func TestWhoMayStoreStatements(t *testing.T) {
-	testkit.NotInShortRace(t)
 	ann, sam := annAndSam(t)
 	ctx := t.Context()
 	partner := sure(ca.CreateOrganisation(filepath.Join(caOf(ann.cluster), "..", "partner")))

@@ -134,7 +134,6 @@ func TestKeysEndWithTheirExtension(t *testing.T) {
 
 // A portal is one principal with a mailbox for each patient. Few patients ever read theirs.
 func TestPortalThroughAYear(t *testing.T) {
-	testkit.NotInShortRace(t)
 	t.Parallel()
 	patients := testkit.Size(t, 200, 2000, 100_000)
 	cluster := clienttest.Start(t)

@@ -18,7 +18,6 @@ import (
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/tree"
-	"github.com/sealmq/sealmq/test/testkit"
 )
 
 // These tests change an identity key in the middle of everything that such a key signs or seals.
@@ -181,7 +180,6 @@ func TestNewKeyKeepsALongTTL(t *testing.T) {
 }
 
 func TestExportFromBeforeRekey(t *testing.T) {
-	testkit.NotInShortRace(t)
 	ann, sam := annAndSam(t, client.TTLSetting(longTTL))
 	sam.send("archived")
 	ann.replay() // This pins sam.
@@ -286,7 +284,6 @@ func TestRekeyBetweenTwoExports(t *testing.T) {
 }
 
 func TestLineageOfSendersMovesWithMessages(t *testing.T) {
-	testkit.NotInShortRace(t)
 	ann, sam := annAndSam(t)
 	sam.send("first")
 	ann.gets("first")

@@ -14,7 +14,6 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/clienttest"
 	"github.com/sealmq/sealmq/internal/sys/files"
-	"github.com/sealmq/sealmq/test/testkit"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -174,7 +173,6 @@ func TestStrictReplayReportsDeliberateGaps(t *testing.T) {
 }
 
 func TestReplayCursorNamesItsMailbox(t *testing.T) {
-	testkit.NotInShortRace(t)
 	inVirtualTime(t, func(t *testing.T, cluster *clienttest.Cluster) {
 		ann, sam := tellingAnn(t, cluster)
 		ctx, cursor := t.Context(), client.Cursor{Seq: 1}

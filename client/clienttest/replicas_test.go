@@ -5,12 +5,10 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/clienttest"
-	"github.com/sealmq/sealmq/test/testkit"
 )
 
 // Any number of processes of a service may start and send to one mailbox.
 func TestEveryReplicaMaySend(t *testing.T) {
-	testkit.NotInShortRace(t)
 	t.Parallel()
 	cluster := clienttest.Start(t)
 	if _, err := cluster.Client("billing").CreateMailbox(t.Context(), "billing"); err != nil {

@@ -16,7 +16,6 @@ import (
 	"github.com/sealmq/sealmq/client/clienttest"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/sys/files"
-	"github.com/sealmq/sealmq/test/testkit"
 )
 
 var toReceipts = client.ReceiptTo("receipts")
@@ -145,7 +144,6 @@ func TestEveryAckSigns(t *testing.T) {
 }
 
 func TestReceiptsForEveryKindOfSend(t *testing.T) {
-	testkit.NotInShortRace(t)
 	inVirtualTime(t, func(t *testing.T, cluster *clienttest.Cluster) {
 		ctx := t.Context()
 		ann, sam := signingAnn(t, cluster)

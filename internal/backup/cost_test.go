@@ -11,7 +11,6 @@ import (
 
 	"github.com/sealmq/sealmq/internal/backup/destination"
 	"github.com/sealmq/sealmq/internal/backup/destination/s3test"
-	"github.com/sealmq/sealmq/test/testkit"
 )
 
 // countedSite writes to a bucket, and counts the requests.
@@ -44,7 +43,6 @@ func (s *countedSite) prune(keep Retention) Pruned {
 }
 
 func TestPruneListsVersionsForManyFilesAtOnce(t *testing.T) {
-	testkit.NotInShortRace(t)
 	for _, d := range []s3test.Dialect{s3test.Amazon, s3test.Google, s3test.R2} {
 		for _, versioned := range slices.Compact([]bool{false, !d.NoVersions}) {
 			s := newCountedSite(t, d, versioned)
@@ -65,7 +63,6 @@ func TestPruneListsVersionsForManyFilesAtOnce(t *testing.T) {
 
 // The bucket is as full as it gets, and the last prune was as long ago as the estimate assumes.
 func TestEstimateOfAPrune(t *testing.T) {
-	testkit.NotInShortRace(t)
 	const every = 2 * time.Hour
 	s := newCountedSite(t, s3test.Amazon, false)
 	s.o.Groups = 2

@@ -12,7 +12,6 @@ import (
 	"github.com/sealmq/sealmq/internal/backup/destination"
 	"github.com/sealmq/sealmq/internal/backup/destination/s3test"
 	"github.com/sealmq/sealmq/internal/backup/exactness"
-	"github.com/sealmq/sealmq/test/testkit"
 )
 
 // onSchedule makes the next backup as a node does, with rows and bodies of as many further groups as the options say.
@@ -40,7 +39,6 @@ func (s *site) onSchedule(store destination.Store, every time.Duration) *List {
 }
 
 func TestRequestsBesideManyOlderBackups(t *testing.T) {
-	testkit.NotInShortRace(t)
 	ctx, s, fake := t.Context(), newSite(t), s3test.New(t)
 	server := httptest.NewServer(fake)
 	defer server.Close()

@@ -10,13 +10,11 @@ import (
 
 	"github.com/sealmq/sealmq/internal/backup/destination"
 	"github.com/sealmq/sealmq/internal/backup/destination/s3test"
-	"github.com/sealmq/sealmq/test/testkit"
 )
 
 // TestCycleInEachStore sets backups up in each dialect of S3 and each kind of bucket, makes and verifies some, and ends
 // their secrets: by a node, by prune, and behind a delete marker.
 func TestCycleInEachStore(t *testing.T) {
-	testkit.NotInShortRace(t)
 	for _, d := range s3test.Dialects {
 		for _, kind := range []string{"plain", "versioned", "locked"} {
 			if kind == "plain" && d.AlwaysVersions || kind == "versioned" && d.NoVersions {

@@ -18,7 +18,6 @@ import (
 	"github.com/sealmq/sealmq/manage/access"
 	"github.com/sealmq/sealmq/manage/organisation"
 	"github.com/sealmq/sealmq/manage/renewal"
-	"github.com/sealmq/sealmq/test/testkit"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -84,7 +83,6 @@ func (s site) adopts(confirmed bool, want ...string) {
 }
 
 func TestOldCopyOfTheRegisterLetsNoTitleExpire(t *testing.T) {
-	testkit.NotInShortRace(t)
 	simulate(t, func(s site) {
 		for _, name := range []string{"billing", "shop"} { // The cluster learns their certificates.
 			s.ok(s.connect(name).Close())
@@ -114,7 +112,6 @@ func TestOldCopyOfTheRegisterLetsNoTitleExpire(t *testing.T) {
 }
 
 func TestOldCopyOfTheRegisterReadsEveryPage(t *testing.T) {
-	testkit.NotInShortRace(t)
 	simulate(t, func(s site) {
 		goBack := s.snapshotCA()
 		s.ok(s.applyTitles(1, wire.StatementItems+10, access.Add))
@@ -127,7 +124,6 @@ func TestOldCopyOfTheRegisterReadsEveryPage(t *testing.T) {
 }
 
 func TestOldCopyOfTheRegisterLetsNoNameExpire(t *testing.T) {
-	testkit.NotInShortRace(t)
 	simulate(t, func(s site) {
 		goBack := s.snapshotCA()
 		s.passDays(1)

@@ -27,7 +27,6 @@ import (
 	"github.com/sealmq/sealmq/test/harness"
 	"github.com/sealmq/sealmq/test/sim/bubble"
 	"github.com/sealmq/sealmq/test/sim/world"
-	"github.com/sealmq/sealmq/test/testkit"
 )
 
 // A site is a cluster with enforced names in virtual time, in which shop sends to billing.
@@ -140,7 +139,6 @@ func (s site) update(name string, newKey bool) {
 }
 
 func TestOneFileLastsForYears(t *testing.T) {
-	testkit.NotInShortRace(t)
 	simulate(t, func(s site) {
 		first, billing := s.read("billing"), client.FromContext(s.path("billing"))
 		for round := range 12 { // One start falls into the last weeks of the first certificate.

@@ -15,7 +15,6 @@ import (
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/ops"
 	"github.com/sealmq/sealmq/manage/renewal"
-	"github.com/sealmq/sealmq/test/testkit"
 )
 
 // applyTitles applies an access file in which billing has the titles from first to last.
@@ -57,7 +56,6 @@ func (s site) refusesTitle(resource string, call func() error) {
 }
 
 func TestTitlesBeyondTheLimitAreRefusedAndLeaveAWayOut(t *testing.T) {
-	testkit.NotInShortRace(t)
 	simulate(t, func(s site) {
 		const most = 1022 // The name and the title for billing.> are the other statements.
 		s.refusesTitle("t1", func() error { return s.applyTitles(1, most+1, access.Add) })

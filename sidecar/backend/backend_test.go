@@ -15,7 +15,6 @@ import (
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/manage/rekey"
 	"github.com/sealmq/sealmq/test/harness"
-	"github.com/sealmq/sealmq/test/testkit"
 )
 
 // A bench is a cluster with a backend for "shop", and a plain client for "billing".
@@ -120,7 +119,6 @@ func (b bench) waiting(box string) int {
 }
 
 func TestOutageAndFailover(t *testing.T) {
-	testkit.NotInShortRace(t)
 	b := newBench(t, clienttest.Options{Nodes: 3})
 	box := b.create("shop.jobs")
 	b.post(box, "before")

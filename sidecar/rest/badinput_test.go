@@ -16,12 +16,10 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/sidecar/sidecartest"
-	"github.com/sealmq/sealmq/test/testkit"
 	"github.com/sealmq/sealmq/wire"
 )
 
 func TestBadInput(t *testing.T) {
-	testkit.NotInShortRace(t)
 	run(t, map[string]func(*testing.T, fixture){
 		"tokens": testTokens, "invalid": testInvalid, "oversized": testOversized, "truncated": testTruncated,
 		"slow": testSlow, "line breaks": testLineBreaks, "handles": testHandles,

@@ -17,7 +17,6 @@ import (
 	"github.com/sealmq/sealmq/client/clienttest"
 	"github.com/sealmq/sealmq/internal/rig"
 	"github.com/sealmq/sealmq/sidecar/sqs"
-	"github.com/sealmq/sealmq/test/testkit"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -33,7 +32,6 @@ type queueWorld struct {
 }
 
 func TestQueues(t *testing.T) {
-	testkit.NotInShortRace(t)
 	t.Parallel()
 	cluster := clienttest.StartWith(t, clienttest.Options{NoGrants: true})
 	w := queueWorld{cluster: cluster, failGet: new(atomic.Uint32), failPut: new(atomic.Uint32)}

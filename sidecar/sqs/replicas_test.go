@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
-	"github.com/sealmq/sealmq/test/testkit"
 )
 
 func TestFailingMessagesStarveNoOthers(t *testing.T) {
@@ -140,7 +139,6 @@ func TestARepeatedReceiveAttempt(t *testing.T) {
 }
 
 func TestAReceiveReturnsTenLongMessages(t *testing.T) {
-	testkit.NotInShortRace(t)
 	inWorld(t, func(t *testing.T, w *world) {
 		url := w.create("jobs")
 		for range 11 {

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
-	"github.com/sealmq/sealmq/test/testkit"
 )
 
 func TestMessagesBetweenSQSClients(t *testing.T) {
@@ -94,7 +93,6 @@ func TestMessagesToOtherClients(t *testing.T) {
 }
 
 func TestInvalidMessages(t *testing.T) {
-	testkit.NotInShortRace(t)
 	inWorld(t, func(t *testing.T, w *world) {
 		url, small := w.create("jobs"), w.create("small", "MaximumMessageSize", "1024")
 		fifo := w.create("jobs.fifo", "FifoQueue", "true")

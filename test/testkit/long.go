@@ -32,12 +32,3 @@ func NotUnderRace(t testing.TB) {
 		t.Skip("not under the race detector")
 	}
 }
-
-// NotInShortRace skips a test that is expensive under the race detector, if that runs with -short as it does in CI.
-// It is for a test that needs the private names or the helpers of its package. Other such tests belong in test/full.
-func NotInShortRace(t testing.TB) {
-	t.Helper()
-	if Race && testing.Short() {
-		t.Skip("make test-race runs this test, unless SHORT is set")
-	}
-}

@@ -91,7 +91,6 @@ func TestOnlyTheLeaderReportsAndReadersShareACensus(t *testing.T) {
 
 // Surveys and the census see each of many mailboxes once. With -long, it says what a million of them take.
 func TestCensusOfManyMailboxes(t *testing.T) {
-	testkit.NotInShortRace(t)
 	count := surveyPart + 8
 	if testkit.Long(t) {
 		count = 1_000_000

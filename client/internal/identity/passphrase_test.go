@@ -9,11 +9,9 @@ import (
 
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/credentials"
-	"github.com/sealmq/sealmq/test/testkit"
 )
 
 func TestPassphraseCoversFormerKeys(t *testing.T) {
-	testkit.NotInShortRace(t)
 	dir, old := t.TempDir(), newIdentity(t, "bob")
 	path := filepath.Join(dir, credentials.Identity)
 	succeeds(t, Write(path, old))
