@@ -82,8 +82,8 @@ func (f *File) refuseOutdated(ctx context.Context, signer *ca.Organisation, hold
 		return nil
 	}
 	return fail.Exists(fmt.Sprintf("the key %s has replaced the identity key in %s", successor, f.out.Path),
-		"do not deploy this copy, but update the one that the service uses. If nobody has rekeyed, a thief may have, "+
-			"so replace all keys: sealmq service update FILE --stolen")
+		"do not deploy it, but update the newest copy, which the service uses. If nobody has rekeyed, a thief may "+
+			"have, so replace all keys: sealmq service update FILE --stolen")
 }
 
 // learnSuccessor notes the key that a service's mailboxes have in place of its signed one.

@@ -24,7 +24,7 @@ var reads = []wire.Type{
 	wire.TypePing, wire.TypeSlotMap, wire.TypeClusterStatus, wire.TypeResolve, wire.TypeKeyLookup, wire.TypeKeyringGet,
 	wire.TypeLabelsGet, wire.TypeMailboxShow, wire.TypeMailboxList, wire.TypeStatementList, wire.TypeNodeList,
 	wire.TypeGrantList, wire.TypeBlockList, wire.TypePeek, wire.TypeSessionGet,
-	wire.TypePrincipalList, wire.TypeCertificateGet,
+	wire.TypePrincipalList, wire.TypeCertificateGet, wire.TypeMailboxExplain,
 }
 
 // A process is one run of a command. It sees each request and each write, and dies before a change that is beyond its
@@ -38,7 +38,7 @@ type process struct {
 	dead        bool
 	steps       int
 	changes     []string
-	remembered  int   // how many of the changes are in the state directory, where even a refused command may pin a key
+	remembered  int   // how many of the changes are pins or notes of a successor, which even a refused command saves
 	copiesAfter []int // how many copies of the file there were after each number of changes
 
 	said []string
@@ -107,7 +107,8 @@ func (p *process) judgeDiskCall(c simdisk.Call) simdisk.Fault {
 	if !p.admitStep(change) {
 		return simdisk.Fault{Err: errors.New("the process is dead")}
 	}
-	if change != "" && strings.Contains(filepath.Dir(c.Path), ".state") {
+	dir := filepath.Dir(c.Path)
+	if change != "" && (strings.Contains(dir, ".state") || strings.HasSuffix(dir, "signed/replaced")) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		p.remembered++
