@@ -16,8 +16,10 @@ PROOF = -clones 2000 -cuts 100 -faults 40 -partitions 32 -cells 108 -seeds 12 -b
 GOTEST = $(GO) test
 # After this time, the tests of a package count as hung and print their stacks. CI lowers it.
 TIMEOUT_MINUTES = 60
-# Tests of clusters wait more than they work, and make lint runs vet.
-TEST = $(GOTEST) -vet=off -p 4 -parallel 8 -timeout $(TIMEOUT_MINUTES)m
+# Tests of clusters wait more than they work. CI lowers this when it runs several targets at a time.
+PARALLEL = -p 4 -parallel 8
+# make lint runs vet.
+TEST = $(GOTEST) -vet=off $(PARALLEL) -timeout $(TIMEOUT_MINUTES)m
 # The race detector, but not inside the arithmetic of libraries, which it makes many times slower.
 # The tag keeps Pebble to the compression in Go that the binary has.
 RACE = -race -tags pebblegozstd $(foreach p,crypto/internal github.com/klauspost golang.org/x/crypto,-gcflags='$p/...=-race=false')
