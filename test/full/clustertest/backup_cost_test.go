@@ -18,6 +18,9 @@ import (
 
 // Random ordering keys and delays spread a few new messages over all objects of rows.
 func TestMonthlyEstimateIsWithinAQuarter(t *testing.T) {
+	if testing.Short() {
+		t.Skip("this takes a sixth of the package's time")
+	}
 	random := rand.New(rand.NewPCG(1, 2))
 	key := func() client.SendOption { return client.OrderKey(fmt.Sprint(random.Uint64())) }
 	delay := func() client.SendOption {

@@ -473,7 +473,7 @@ func testRecoverShutsOutUnknownNodes(t *testing.T) {
 
 // Random changes follow each other without waiting, while one node at a time is killed.
 func TestRandomNodeChanges(t *testing.T) {
-	for seed := range testkit.Size(t, 3, 3, 200) {
+	for seed := range testkit.Size(t, 1, 3, 200) {
 		SimulateSubtest(t, strconv.Itoa(seed), func(t *testing.T) { testRandomNodeChanges(t, uint64(seed)) })
 	}
 }
