@@ -92,15 +92,16 @@ func (tr *traffic) running() bool {
 // patience is how long a message may take that is sent while the power is cut.
 const patience = time.Minute
 
-// backlogMost is how many messages may wait that nobody has received yet. On a busy machine receivers fall behind.
-// Without a limit, every check of all bodies would take longer than the one before, until the disks are full.
+// backlogMost is how many messages may wait for their acknowledgement. On a busy machine receivers fall behind, above
+// all with the postponed messages, which take turns with the new ones. Without a limit, every check of all bodies would
+// take longer than the one before, until the disks are full.
 const backlogMost = 4000
 
 // keepUp waits until receivers have caught up.
 func (tr *traffic) keepUp() {
 	for tr.running() {
 		tr.mu.Lock()
-		backlog := len(tr.sent) - len(tr.received)
+		backlog := len(tr.sent) - len(tr.acked)
 		tr.mu.Unlock()
 		if backlog < backlogMost {
 			return
