@@ -45,8 +45,6 @@ func result(t *testing.T, name string) *Versus {
 	return v
 }
 
-func commitOf(v *Versus) string { return v.Version[strings.LastIndex(v.Version, "-")+1:] }
-
 // findRow returns the row of a workload on a peer, if it was measured.
 func findRow(rows []VersusRow, peer, workload string) (VersusRow, bool) {
 	i := slices.IndexFunc(rows, func(r VersusRow) bool { return r.Peer == peer && r.Workload == workload })
@@ -117,14 +115,14 @@ func originFigures(t *testing.T) string {
 	names := append([]string{"peers", "latency", "cloud", "keys", "jobs"}, listInterfaceResults()...)
 	for _, name := range names {
 		v := result(t, name)
-		if commitOf(v) != commitOf(first) || v.Machine.CPU != first.Machine.CPU {
+		if v.Version != first.Version || v.Machine.CPU != first.Machine.CPU {
 			t.Errorf("%s is of another build or machine than peers: measure all results on one", name)
 		}
 		rows = append(rows, v.Rows...)
 	}
-	fmt.Fprintf(&b, "All results are of commit `%s`, on %d cores of an %s.\n"+
+	fmt.Fprintf(&b, "All results are of version `%s`, on %d cores of an %s.\n"+
 		"Its disk synced in %s µs when the latency was measured.\n\n",
-		commitOf(first), first.Machine.Cores, first.Machine.CPU, thousands(result(t, "latency").Machine.FdatasyncP50US))
+		first.Version, first.Machine.Cores, first.Machine.CPU, thousands(result(t, "latency").Machine.FdatasyncP50US))
 	writeHeader(&b, "Peer", "Setup")
 	listed := map[string]bool{}
 	for _, r := range rows {
