@@ -69,14 +69,15 @@ func (r *podRunner) serveExec(w http.ResponseWriter, request *http.Request) {
 }
 
 func servePortForward(w http.ResponseWriter, request *http.Request) {
-	failures := map[string]*spdystream.Stream{}
+	network := request.PathValue("namespace") + "." + request.PathValue("pod")
+	// The two streams of a request can arrive in either order.
+	byType := map[string]map[string]*spdystream.Stream{"data": {}, "error": {}}
 	for s := range acceptStreams(w, "portforward.k8s.io") {
 		id := s.Headers().Get("requestID")
-		if s.Headers().Get("streamType") == "error" {
-			failures[id] = s
-			continue
+		byType[s.Headers().Get("streamType")][id] = s
+		if data, failure := byType["data"][id], byType["error"][id]; data != nil && failure != nil {
+			go forwardStream(network, data, failure)
 		}
-		go forwardStream(request.PathValue("namespace")+"."+request.PathValue("pod"), s, failures[id])
 	}
 }
 
