@@ -329,15 +329,19 @@ lint: ## all linters; needs Node.js, Python and micromamba; lint-go, lint-python
 sources = $(or $(wildcard $(shell git ls-files --cached --others --exclude-standard -- $1)),\
   $(error Git lists no file for $1: the linters need a clone of the repository))
 
-# CI installs these before its parts start, because the linters share them with the tests.
-lint-tools: python-tools interop-python pipeline-tools lint-js-tools
+# This is all that the linters download. CI gets it before its parts start, because the tests share much of it.
+lint-tools: python-tools interop-python pipeline-tools lint-js-tools lint-shell-tools
+	$(WORKSPACE) $(GO) list -deps -test work >/dev/null
+	for module in tools/lint tools/release; do $(GO) list -C $$module -deps -test . >/dev/null || exit; done
 
 lint-js-tools: $(JS_CLIENT)
 	@$(MAKE) --no-print-directory --silent \
 	  $(addsuffix node_modules/.package-lock.json,tools/lint/ $(dir $(call sources,'*/tsconfig.json')))
 
-lint-shell:
+lint-shell-tools:
 	@$(call conda,$(LINT_ENV),tools/lint/packages.txt)
+
+lint-shell: lint-shell-tools
 	'$(LINT_ENV)/bin/shellcheck' $(call sources,.ci '*.sh')
 	'$(LINT_ENV)/bin/actionlint' -shellcheck '$(LINT_ENV)/bin/shellcheck'
 
@@ -518,5 +522,5 @@ fuzz: ## every fuzz target for ten seconds on one CPU; FUZZTIME= for another tim
 	  xargs -n 2 -P "$$(getconf _NPROCESSORS_ONLN)" sh -c \
 	  '$(GO) test -vet=off -run "^$$" -fuzz "^$$1$$" -fuzztime $(FUZZTIME) -parallel 1 "$$0" || { echo "$$1 has failed" >&2; exit 1; }'
 
-.PHONY: help ci release-check lint lint-tools lint-js-tools lint-shell lint-python lint-js lint-go rekeys test-repo build packages test-packages vulns demo test test-race test-full test-tools test-outbox test-postgres test-pipeline pipeline-tools test-js python-tools python-package test-python test-guides test-pip test-frameworks django-tools test-django test-django-versions bench-interfaces conformance lies lies-planted interop interop-python test-celery test-java docs chart test-deploy browser check promises claims bench bench-peers bench-topics bench-groups bench-calls bench-readme $(PUBLISHED) bench-figures generate prove prove-sample sim sim-years sim-exact sim-planted stores vault soak fuzz
+.PHONY: help ci release-check lint lint-tools lint-js-tools lint-shell-tools lint-shell lint-python lint-js lint-go rekeys test-repo build packages test-packages vulns demo test test-race test-full test-tools test-outbox test-postgres test-pipeline pipeline-tools test-js python-tools python-package test-python test-guides test-pip test-frameworks django-tools test-django test-django-versions bench-interfaces conformance lies lies-planted interop interop-python test-celery test-java docs chart test-deploy browser check promises claims bench bench-peers bench-topics bench-groups bench-calls bench-readme $(PUBLISHED) bench-figures generate prove prove-sample sim sim-years sim-exact sim-planted stores vault soak fuzz
 .DEFAULT_GOAL := help
