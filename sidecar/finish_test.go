@@ -2,11 +2,15 @@ package sidecar_test
 
 import (
 	"context"
+	"net"
+	"runtime"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/clienttest"
+	"github.com/sealmq/sealmq/sidecar"
 	"github.com/sealmq/sealmq/sidecar/backend"
 	"github.com/sealmq/sealmq/sidecar/sidecartest"
 )
@@ -41,5 +45,35 @@ func TestFinishDeliversTheLastAck(t *testing.T) {
 	b.ok(err)
 	if left != 0 || m.Leased+m.Ready != 0 {
 		t.Errorf("%d acks are unconfirmed, and the mailbox has %d messages", left, m.Leased+m.Ready)
+	}
+}
+
+// A slowListener is closed as on a busy machine.
+type slowListener struct {
+	net.Listener
+	isClosed atomic.Bool
+}
+
+func (l *slowListener) Close() error {
+	time.Sleep(100 * time.Millisecond)
+	l.isClosed.Store(true)
+	return l.Listener.Close()
+}
+
+// A private sidecar can remove its directory only after its listener has removed the socket. Its application may exit
+// before the server's goroutine has begun, which is the usual order with one thread.
+func TestFinishRightAfterTheStartClosesTheListener(t *testing.T) {
+	cluster := clienttest.Start(t)
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	for range 3 {
+		inner, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		listener := &slowListener{Listener: inner}
+		sidecartest.Start(t, cluster, "shop", func(c *sidecar.Config) { c.Listener = listener }).Finish(t.Context())
+		if !listener.isClosed.Load() {
+			t.Fatal("the listener is still open after Finish")
+		}
 	}
 }

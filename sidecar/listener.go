@@ -116,11 +116,11 @@ func (s *Sidecar) serve(listener net.Listener, handler http.Handler, connections
 	}
 	server.RegisterOnShutdown(limited.closeUnused)
 	s.servers = append(s.servers, server)
-	go func() {
+	s.serving.Go(func() {
 		if err := server.Serve(limited); !errors.Is(err, http.ErrServerClosed) {
 			s.failed <- err
 		}
-	}()
+	})
 }
 
 // serverLog passes the messages of net/http on, at a rate that a client cannot raise.

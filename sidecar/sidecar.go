@@ -90,6 +90,7 @@ type Sidecar struct {
 	handler       http.Handler
 	queues        *sqs.API
 	servers       []*http.Server
+	serving       sync.WaitGroup
 	failed        chan error // has a place for each server
 
 	stopPushing context.CancelFunc // starts no more pushes
@@ -239,6 +240,7 @@ func (s *Sidecar) Close() {
 				server.Close()
 			}
 		}
+		s.serving.Wait() // A server that had not begun at its shutdown closes its listener only now.
 		select {
 		case <-s.pushed:
 		case <-ctx.Done():

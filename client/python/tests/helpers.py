@@ -1,5 +1,6 @@
 import asyncio
 import contextlib
+import glob
 import inspect
 import json
 import os
@@ -218,7 +219,8 @@ class Programs:
         for program in self.started:
             program.kill_group()
         eventually(lambda: not find_sidecars(self.runtime_dir))
-        assert [name for name in os.listdir(self.runtime_dir) if name.startswith("sealmq")] == []
+        left = glob.glob("sealmq*", root_dir=self.runtime_dir) + glob.glob("sealmq*/*", root_dir=self.runtime_dir)
+        assert not left, left
 
     def kill(self):
         for program in self.started:
