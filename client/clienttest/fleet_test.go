@@ -161,19 +161,23 @@ func TestBrokenWorkerKillsNoGoodJob(t *testing.T) {
 			f.start("healthy", 1, 3*time.Second, goodJob)
 		}
 		var repaired atomic.Bool
-		var early atomic.Int32
+		// The pauses begin with the first lease of retries. It has all that are due together, which is a random number.
+		firstRetry := sync.OnceValue(time.Now)
+		var paced atomic.Int32
 		f.start("broken", 1, 0, func(m *client.Message) error {
 			if repaired.Load() {
 				return nil
-			} else if m.Failures < 2 { // Late tries are not paced, because they do not count.
-				early.Add(1)
+			}
+			// Late tries are not paced, because they do not count.
+			if m.Failures == 1 && time.Since(firstRetry()) > 50*time.Millisecond {
+				paced.Add(1)
 			}
 			return errJob
 		})
 		f.sendJobs(60, 0)
 		time.Sleep(30 * time.Second)
-		if n := early.Load(); n > 60+20 {
-			t.Errorf("the broken worker got %d early tries", n)
+		if n := paced.Load(); n != 5 {
+			t.Errorf("the broken worker got %d more retries, not one each after 1, 2, 4, 8 and 8 seconds", n)
 		}
 		list, err := admin.New(f.owner).Connections(t.Context(), admin.ConnectionFilter{Mailbox: f.name})
 		if err != nil || len(list.Items) != 4 {
