@@ -47,8 +47,8 @@ const (
 
 // pending measures the changes that are applied but not written yet.
 type pending struct {
-	any       atomic.Bool
-	mustWrite bool // some rows are read without a call of WriteOut, so all is written at once
+	any       atomic.Bool // stays set until their write is complete, so that WriteOut waits for it
+	mustWrite bool        // some rows are read without a call of WriteOut, so all is written at once
 	commands  int
 	messages  int   // new messages and changes of state
 	parked    int   // parked messages and other large rows
@@ -87,7 +87,9 @@ func (m *Mail) mayDeferWrite() bool {
 	may := !m.pending.mustWrite && max(m.pending.commands, m.pending.messages)-m.pending.cleared < limit.messages &&
 		len(m.touched) < limit.mailboxes && rows < limit.rows &&
 		(len(m.touched) < calmMailboxes || m.pending.isBusy(m.now))
-	m.pending.any.Store(may)
+	if may {
+		m.pending.any.Store(true)
+	}
 	return may
 }
 
