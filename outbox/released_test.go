@@ -1,11 +1,15 @@
 package outbox
 
 import (
+	"bytes"
+	"encoding/json"
 	"net/http/httptest"
+	"os"
 	"reflect"
 	"strings"
 	"testing"
 
+	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/test/fixture"
 	"github.com/sealmq/sealmq/test/testkit/pgtest"
 	"github.com/sealmq/sealmq/test/testkit/released"
@@ -55,4 +59,35 @@ func TestReleasedAPI(t *testing.T) {
 	NewRelay(db, nil, Config{}).Handler().ServeHTTP(page, httptest.NewRequest("GET", "/metrics", nil))
 	lines = append(lines, released.Metrics(page.Body.String(), "outcome")...)
 	released.Check(t, "testdata/released.txt", lines)
+}
+
+// releasedKeptRows is what a relay of a release has encrypted. It has the relay's identity, the column wrapped of its
+// data key, and the column body for each of listKeptRows.
+type releasedKeptRows struct {
+	Identity, Wrapped []byte
+	Bodies            [][]byte
+}
+
+// listKeptRows returns a row with every field, and a topic's copy that is large enough to be compressed.
+func listKeptRows() []row {
+	return []row{{
+		token: [16]byte{1}, body: []byte("plain"), contentType: "text/plain", headers: []byte(`{"tenant": "ä"}`),
+		traceparent: traceparent, tracestate: "a=b",
+	}, {
+		token: [16]byte{2}, body: bytes.Repeat([]byte("compressed"), 1000), headers: []byte("{}"), topic: "news.*",
+	}}
+}
+
+func TestReleasedKeptRowsOpen(t *testing.T) {
+	var stored releasedKeptRows
+	fixture.Check(t, json.Unmarshal(fixture.Try(os.ReadFile("testdata/0.8.0-kept.json")).In(t), &stored))
+	identity := fixture.Try(envelope.ParseIdentity(stored.Identity)).In(t)
+	keys := dataKeys{byID: map[int32]*envelope.DataKey{1: fixture.Try(identity.UnwrapDataKey(stored.Wrapped)).In(t)}}
+	for i, want := range listKeptRows() {
+		want.dataKey = new(int32(1))
+		got := row{token: want.token, topic: want.topic, dataKey: want.dataKey, body: stored.Bodies[i]}
+		if err := keys.openRow(&got, "news.a"); err != nil || !reflect.DeepEqual(got, want) {
+			t.Errorf("row %d opens as %+v, %v", i, got, err)
+		}
+	}
 }

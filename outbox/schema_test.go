@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -67,8 +68,39 @@ func testUpgrade(t *testing.T, file string, isPrinted bool) {
 	pgtest.Query(t, s.url, "SET ROLE maker;"+string(Try(os.ReadFile(file)).In(t))+releasedRows)
 	filesBefore := pgtest.Query(t, s.url, describeFiles)
 
-	relay, app := Try(Open(relayURL, DefaultSchema)).In(t), Try(Open(appURL, DefaultSchema)).In(t)
+	relay := Try(Open(relayURL, DefaultSchema)).In(t)
 	t.Cleanup(relay.Close)
+	late := "kept held"
+	if s.count(`{schema}.outbox_state WHERE version < `+strconv.Itoa(schemaVersion)) > 0 {
+		upgradeOutdated(s, relay, appURL, isPrinted)
+		late += " handler beside"
+	} else if done, err := s.Init(ctx, Roles{}); err != nil || done != (Installed{}) {
+		t.Errorf("the result is %+v, %v", done, err)
+	}
+	if after := pgtest.Query(t, s.url, describeFiles); after != filesBefore {
+		t.Errorf("the files were %s, and are %s", filesBefore, after)
+	}
+	fresh := server.CreateDatabase(t)
+	pgtest.Query(t, fresh, "SET ROLE maker;"+Try(FormatSQL(DefaultSchema, Roles{"app", "relay"})).In(t))
+	if got, want := pgtest.Query(t, s.url, describeObjects), pgtest.Query(t, fresh, describeObjects); got != want {
+		t.Errorf("the upgraded tables are\n%s\nand new ones\n%s", got, want)
+	}
+
+	Try(relay.Resend(ctx, time.Time{}, "")).In(t)
+	Try(relay.Retry(ctx, Selection{}, Consent{})).In(t)
+	startRelay(t, relay, s.connectSender(), slog.New(slog.NewTextHandler(t.Output(), nil)))
+	all := slices.Concat(s.expect("box", "plain")[:1], s.expect("news.a", "published"), s.expect("late", late))
+	for i, m := range all[:4] {
+		if want := m.Mailbox + " sender t-f0e1d2c3b4a54687b8695a4b3c2d1e0" + string(rune('1'+i)); m.InboxKey() != want {
+			t.Errorf("the inbox key is %s, and not %s", m.InboxKey(), want)
+		}
+	}
+}
+
+// upgradeOutdated upgrades tables of an earlier version, after a relay and an application have refused them.
+func upgradeOutdated(s *site, relay *Database, appURL string, isPrinted bool) {
+	t, ctx := s.T, s.T.Context()
+	app := Try(Open(appURL, DefaultSchema)).In(t)
 	t.Cleanup(app.Close)
 	err := NewRelay(relay, nil, Config{Log: slog.New(slog.DiscardHandler)}).Run(ctx)
 	if err == nil || !strings.Contains(fail.Explain(err).Hint, "sealmq outbox init") {
@@ -86,25 +118,6 @@ func testUpgrade(t *testing.T, file string, isPrinted bool) {
 		}
 		return err
 	})
-	if after := pgtest.Query(t, s.url, describeFiles); after != filesBefore {
-		t.Errorf("the files were %s, and are %s", filesBefore, after)
-	}
-	fresh := server.CreateDatabase(t)
-	pgtest.Query(t, fresh, "SET ROLE maker;"+Try(FormatSQL(DefaultSchema, Roles{"app", "relay"})).In(t))
-	if got, want := pgtest.Query(t, s.url, describeObjects), pgtest.Query(t, fresh, describeObjects); got != want {
-		t.Errorf("the upgraded tables are\n%s\nand new ones\n%s", got, want)
-	}
-
-	Try(relay.Resend(ctx, time.Time{}, "")).In(t)
-	Try(relay.Retry(ctx, Selection{}, Consent{})).In(t)
-	startRelay(t, relay, s.connectSender(), slog.New(slog.NewTextHandler(t.Output(), nil)))
-	all := slices.Concat(s.expect("box", "plain")[:1], s.expect("news.a", "published"),
-		s.expect("late", "kept held handler beside"))
-	for i, m := range all[:4] {
-		if want := m.Mailbox + " sender t-f0e1d2c3b4a54687b8695a4b3c2d1e0" + string(rune('1'+i)); m.InboxKey() != want {
-			t.Errorf("the inbox key is %s, and not %s", m.InboxKey(), want)
-		}
-	}
 }
 
 // upgradeBesideHandler runs an upgrade, which must let an insert pass while it waits for a handler's transaction.

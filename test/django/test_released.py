@@ -20,6 +20,7 @@ SEALMQ = {
 OPTIONS = """
 import datetime
 TASKS["default"]["OPTIONS"] = {"PREFIX": "shop.", "SENDERS": ["billing"], "TTL": datetime.timedelta(days=1)}
+TASKS["default"]["OPTIONS"] |= {"KEEP": datetime.timedelta(days=90), "RECORDS": True, "RETURN_VALUES": True}
 """
 
 TASK = """
@@ -38,6 +39,18 @@ WAITING_TASK = (
     '"priority":0,"enqueued_at":"2027-01-05T03:00:00+00:00","run_after":null}'
 )
 
+# These two are as 0.8.0 stores them.
+RECORDED_TASK = (
+    '{"database":"%s","id":"%s","task":"shop.released.join","args":["%s"],"kwargs":{"second":".0"},'
+    '"priority":0,"enqueued_at":"2027-01-09T03:00:00+00:00","run_after":null}'
+)
+
+RECORD = """
+INSERT INTO sealmq_task
+    (id, path, mailbox, state, priority, enqueued_at, due_at, changed_at, attempts, worker_ids, errors, wants_retry)
+VALUES (%s, 'shop.released.join', 'shop.default', %s, 0, now(), now(), now(), 0, '[]', '[]', false)
+"""
+
 
 def test_the_settings_and_the_migration_stay(project):
     project.install(SETTINGS)
@@ -48,9 +61,11 @@ def test_the_settings_and_the_migration_stay(project):
 @pytest.mark.parametrize(
     "line",
     [
-        "sealmq_worker a b --concurrency 2 --time-limit 1.5 --grace 1.5",
+        "sealmq_worker a b --concurrency 2 --time-limit 1.5 --grace 1.5 --no-relay --reload",
         "sealmq_outbox relay --keep 1d",
         "sealmq_prune --days 90",
+        "sealmq_resend",
+        "sealmq_status a b --max-age 60",
     ],
 )
 def test_the_commands_keep_their_flags(project, line):
@@ -87,3 +102,23 @@ def test_its_tables_migrate_and_only_its_unfinished_tasks_run(project, mq):
     project.start_worker()
     eventually(lambda: sorted(project.list_states()) == ["dead", *["successful"] * 3] and is_empty(mq, "shop.default"))
     assert sorted(project.list_notes()) == ["sent.0", "unsent.0"]
+
+
+@needs_tasks
+def test_its_records_decide_which_tasks_run(project, mq):
+    project.install(OPTIONS)
+    project.add("shop/released.py", TASK)
+    project.manage("migrate sealmq 0003_records")
+    database = "0123456789abcdef0123456789abcdef"
+    project.database.execute("INSERT INTO sealmq_database VALUES (1, %s)", [database])
+    mq.ensure_mailbox("shop.default")
+    for number, state in enumerate(["successful", "cancelled", "ready"]):
+        task = f"{number:032x}"
+        project.database.execute(RECORD, [task, state])
+        mq.send("shop.default", RECORDED_TASK % (database, task, state))
+
+    project.manage("migrate")
+    project.start_worker()
+    ended = ["cancelled", "successful", "successful"]
+    eventually(lambda: sorted(project.list_states()) == ended and is_empty(mq, "shop.default"))
+    assert project.list_notes() == ["ready.0"]
