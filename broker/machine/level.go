@@ -14,9 +14,9 @@ const Level = 8
 
 // The feature level that introduces each feature. Features that are not listed belong to level 1.
 //
-// Levels 2 to 7 are released and frozen, so the behaviour of their commands never changes. Nodes propose nothing at the
+// Levels 2 to 8 are released and frozen, so the behaviour of their commands never changes. Nodes propose nothing at the
 // levels below 7, but their journals may still have entries from then, which every replica must apply as the release
-// did. Only a feature that nodes ask about is exported. Level 8 is open, and takes all changes until it is released.
+// did. Only a feature that nodes ask about is exported.
 const (
 	levelChecksums = 2 // replicas compare their rows
 

@@ -74,6 +74,9 @@ func TestReleasedLimitsAreFrozen(t *testing.T) {
 		{"dedupIDMillis", dedupIDMillis, 300_000},
 		{"repeatMillis", repeatMillis, 300_000},
 		{"leaseReserve", leaseReserve, 1_000},
+		{"mainLaneAttempts", mainLaneAttempts, 3},
+		{"retryEvery", retryEvery, 10},
+		{"chosenOldest", chosenOldest, 2},
 		{"maxSidelined", maxSidelined, 1_024},
 		{"storage.MaxOpenKeys", storage.MaxOpenKeys, 128},
 	} {

@@ -27,6 +27,7 @@ var releasedKinds = map[uint8][]Kind{
 	5: {141, 142, 147, 177},
 	6: {143, 144, 148, 178, 190},
 	7: {149},
+	8: {},
 }
 
 // Every released command keeps its level, and a group at a released level refuses every other command without reading

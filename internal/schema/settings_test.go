@@ -30,7 +30,7 @@ func TestRowsAreComplete(t *testing.T) {
 // Nodes of different releases apply the same log, so they must agree on what a released level accepts. A release adds
 // its level here, with a file that never changes again.
 func TestReleasedLevelsAreFrozen(t *testing.T) {
-	for _, level := range []uint8{3, 4, 5, 6, 7} {
+	for _, level := range []uint8{3, 4, 5, 6, 7, 8} {
 		var got strings.Builder
 		for _, s := range Settings {
 			if s.Level > level {

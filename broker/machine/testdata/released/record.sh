@@ -34,6 +34,6 @@ for name in OrderRandom RetentionAgainstItsModel PiecesAtRandom EveryMessageIsTo
   OneIsolatingReceiverHoldsSuspects ProlongChangesOnlyWaitingMessages \
   ComparisonAfterARecoveryNeedsItsLevel MaxLeased DeliveryRate OnlyNewLeasesUseTheRate TimeThatIsSetBackLeavesNoDebt \
   CrashBesideARetryLaneSparesNoMessage CrashDoesNotLengthenAHold RetryNowEndsOnlyTheDelaysOfReceivers \
-  RetryNowFreesAKey; do
+  RetryNowFreesAKey RetryOrderAcrossTheRaise DeletionDoesNotDependOnEarlierWrites; do
   RECORD_AS=$name ./recorder -test.short -test.run "^Test($name|Capture)\$"
 done
