@@ -15,8 +15,15 @@ import (
 	"github.com/sealmq/sealmq/test/harness"
 )
 
-// belowFloor is 0.5.0, the last release whose level is below the floor.
-const belowFloor = "cd9466f3"
+// belowFloor is the last release whose level is below the floor.
+var belowFloor = findLastRelease(release.FloorLevel - 1)
+
+// buildAtFloor builds the last release whose level is the floor. That is the previous one, except while this source
+// still has the version of a release.
+func buildAtFloor(t *testing.T) (binary string) {
+	t.Helper()
+	return buildWithClock(t, sourceOf(t, findLastRelease(release.FloorLevel)))
+}
 
 // startBelowFloor starts the stored cluster of belowFloor with a build of the previous release, as if its upgrade to
 // that release had never been finished. It returns the cluster and a load of that release's commands.
@@ -37,7 +44,7 @@ func startBelowFloor(t *testing.T, binary string) (c *cluster, load *commandLoad
 // If the previous release runs below the floor, "node restart-all" restarts no node into the present build, and says
 // what to do first. That holds for the release's own command, which knows no floor. After that step, the nodes roll.
 func TestRestartAllWaitsForUpgradeFinishBelowTheFloor(t *testing.T) {
-	released, present := buildPrevious(t), buildWithClock(t, "../..")
+	released, present := buildAtFloor(t), buildWithClock(t, "../..")
 	installed := installation{t: t, link: filepath.Join(t.TempDir(), "sealmq")}
 	running := installed.install(read(released))
 	c, load := startBelowFloor(t, installed.link)
@@ -59,14 +66,14 @@ func TestRestartAllWaitsForUpgradeFinishBelowTheFloor(t *testing.T) {
 	load.awaitAck()
 	stop()
 	c.checkKilledMessages(load.record)
-	c.checkFloor()
+	c.checkFloor(belowFloor)
 }
 
 // An operator who skips "upgrade finish", and replaces the nodes of the previous release one by one, loses no message.
 // Mail flows again at the latest when the last node is replaced.
 func TestRollByHandBelowTheFloorLosesNothing(t *testing.T) {
 	present := buildWithClock(t, "../..")
-	c, load := startBelowFloor(t, buildPrevious(t))
+	c, load := startBelowFloor(t, buildAtFloor(t))
 	stop := load.keepBusy()
 	c.Binary = present
 	load.awaitAck()
@@ -80,7 +87,7 @@ func TestRollByHandBelowTheFloorLosesNothing(t *testing.T) {
 	stop()
 	c.compareReplayedReplicas()
 	c.checkKilledMessages(load.record)
-	c.checkFloor()
+	c.checkFloor(belowFloor)
 	c.checkBodies()
 	for _, line := range c.logs() {
 		t.Error(line)

@@ -87,7 +87,7 @@ func TestKilledReleasesLoseNothing(t *testing.T) {
 				}
 				c.migrateUnlessOrganised()
 				c.checkKilledMessages(record)
-				c.checkFloor()
+				c.checkFloor(commit)
 				if missing != "" {
 					c.start()
 					c.compareReplayedReplicas()
@@ -119,7 +119,7 @@ func TestRecoverWorksOnKilledReleases(t *testing.T) {
 			c.migrateUnlessOrganised()
 			c.checkKilledMessages(record)
 			c.checkBodies()
-			c.checkFloor()
+			c.checkFloor(commit)
 			shown("killed clusters of releases recovered", 1)
 		})
 	}

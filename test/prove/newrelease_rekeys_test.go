@@ -144,6 +144,7 @@ func (c *cluster) storeRekeyedServices() {
 
 	c.copyCredentials("lost")
 	must(c.t, os.Remove(filepath.Join(c.Dir, "lost.creds")))
+	must(c.t, os.RemoveAll(filepath.Join(c.Dir, "lost.creds.state")))
 	c.commands("id new lost --replace --yes", "id pack lost --out $TREE/lost.creds")
 	must(c.t, os.RemoveAll(filepath.Join(c.Dir, "id", "lost")))
 	c.commandAs("lost", "mailbox create --ensure lost")

@@ -12,8 +12,8 @@ import (
 
 // Clients may be upgraded before or after the nodes. Programs of the previous release and of today work on each other's
 // files and nodes: with nodes of the release, with new ones before the upgrade is finished, and after it. Whoever sent
-// and received last, the other one goes on, in mailboxes that either has made. That holds before and after the
-// migration to signed names, which a node of the release survives.
+// and received last, the other one goes on, in mailboxes that either has made. That also holds while a node is rolled
+// back.
 func TestClientsUpgradeFirstOrLast(t *testing.T) {
 	released, present := buildPrevious(t), build(t, "../..")
 	dir := filepath.Join(t.TempDir(), "cluster")
@@ -70,11 +70,11 @@ func TestClientsUpgradeFirstOrLast(t *testing.T) {
 	}
 	exchange("new nodes, upgrade not finished")
 	exchangeOnTopic(older, newer, "new nodes, upgrade not finished")
-	newer.commands("--as admin block shop", "--as admin unblock shop", "org init")
+	newer.commands("--as admin block shop", "--as admin unblock shop")
 	for _, c.Binary = range []string{released, present} {
 		c.shutDown([]string{c.Nodes[0].Name})
 		c.start()
-		exchange("new nodes, names migrated")
+		exchange("new nodes, one rolled back and forward")
 	}
 	newer.commands("upgrade finish --yes", "--as billing mailbox set billing.older keys=cluster",
 		"--as billing mailbox set billing.newer keys=cluster")

@@ -35,9 +35,12 @@ func TestReleasedBackupsRestoreToTheFloor(t *testing.T) {
 			t.Parallel()
 			lost := unpackCluster(t, withClockAt(t, binary, day), archive)
 			c, report := lost.restoreToOneNode(strings.TrimPrefix(released[drill].command, drillCommand))
-			c.checkFloor()
+			c.checkFloor(filepath.Base(filepath.Dir(answers)))
 			c.checkRestoredMailboxes(report)
 			c.checkBodies()
+			if filepath.Base(answers) == "finished-"+answersFile {
+				c.checkAllowList()
+			}
 			if filepath.Base(answers) == answersFile {
 				c.adoptServices(lost)
 				got := c.command("--as billing recv billing.signed --max 100 --wait 30s")

@@ -72,9 +72,9 @@ func TestReleasedData(t *testing.T) {
 				for i, is := range c.ask(commands) {
 					if finished && strings.Contains(is.command, "recv billing.dead") {
 						// These have had different numbers of attempts, so they take turns from level 8.
-						slices.SortFunc(is.documents, func(a, b any) int {
-							return strings.Compare(field(a, "seq"), field(b, "seq"))
-						})
+						bySeq := func(a, b any) int { return strings.Compare(field(a, "seq"), field(b, "seq")) }
+						slices.SortFunc(is.documents, bySeq)
+						slices.SortFunc(released[i].documents, bySeq)
 					}
 					if !includes(is.documents, released[i].documents) {
 						t.Errorf("upgrade finished: %v\nsealmq %s\nanswers  %s\nreleased %s", finished, is.command, is,
@@ -234,11 +234,13 @@ func (c *cluster) level() int {
 	return int(c.command("upgrade status")[0].(map[string]any)["level"].(float64))
 }
 
-// checkFloor checks that a cluster of an older level has risen to the lowest level that serves mail, and no further.
-func (c *cluster) checkFloor() {
+// checkFloor checks that the cluster of a release has its own level, or has risen to the lowest level that serves mail,
+// and no further.
+func (c *cluster) checkFloor(commit string) {
 	c.t.Helper()
-	if level := c.level(); level != release.FloorLevel {
-		c.t.Errorf("the cluster has level %d, want %d", level, release.FloorLevel)
+	_, levels := readReleases()
+	if level, want := c.level(), max(levels[commit], release.FloorLevel); level != want {
+		c.t.Errorf("the cluster has level %d, want %d", level, want)
 	}
 }
 

@@ -76,19 +76,12 @@ func TestRollingUpgrade(t *testing.T) {
 		t.Errorf("the cluster has left level %d by itself", level)
 	}
 
-	program.command("--as prove mailbox create prove.starved prove.oldest")
-	program.checkRetryOrder("prove.starved", "oldest")
 	newer.commands("upgrade finish --yes", "--as prove mailbox set prove.old ttl=1h",
 		"--as prove mailbox create prove.new --set max-messages=1", "--as prove send prove.new message")
 	tr.await(200)
 	if c.checkFinalNack("prove.old"); c.level() != machine.Level {
 		t.Errorf("after the upgrade the cluster has level %d", c.level())
 	}
-	program.checkRetryOrder("prove.starved", "turns")
-	program.commands("--as prove mailbox set prove.oldest retry-order=oldest",
-		"--as prove export prove.oldest --to $TREE/oldest.zst", "--as prove mailbox rm prove.oldest --yes",
-		"--as prove import $TREE/oldest.zst")
-	program.checkRetryOrder("prove.oldest", "oldest")
 	c.compareReplicas()
 	for _, prefix := range []string{"prove.n1", "prove.n2", "prove.newer"} {
 		for _, build := range []*cluster{program, newer} {
@@ -109,22 +102,6 @@ func TestRollingUpgrade(t *testing.T) {
 	t.Logf("%d sends acknowledged, %d lost, %d of unknown outcome", sent, lost, tr.unknown)
 }
 
-// checkRetryOrder checks whether a postponed message that is ready again goes before a newer one. The mailbox must be
-// empty, and is left so.
-func (c *cluster) checkRetryOrder(box, want string) {
-	c.t.Helper()
-	c.commands("--as prove send "+box+" postponed", "--as prove send "+box+" newer")
-	c.commands("--as prove nack --delay 12h "+c.lease("prove", box), "--as prove mailbox retry "+box+" --all")
-	receive := func() int {
-		seq, err := strconv.Atoi(field(c.command("--as prove recv --wait 30s " + box)[0], "seq"))
-		must(c.t, err)
-		return seq
-	}
-	if first, second := receive(), receive(); (first < second) != (want == "oldest") {
-		c.t.Errorf("%s delivers %v before %v, which is not retry-order=%s", box, first, second, want)
-	}
-}
-
 // checkFindings checks for each of some findings whether the doctor has it.
 func (c *cluster) checkFindings(wanted map[string]bool) {
 	c.t.Helper()
@@ -139,6 +116,7 @@ func (c *cluster) checkFindings(wanted map[string]bool) {
 // useAllLevels uses the features of every released level, and has the replicas compare the rows that this leaves.
 func (c *cluster) useAllLevels(prefix string) {
 	c.t.Helper()
+	c.useLevel8(prefix)
 	c.useLevel7(prefix)
 	c.useLevel6(prefix)
 	c.useLevel5(prefix)
@@ -155,6 +133,7 @@ func (c *cluster) drainAllLevels(prefix string) {
 	c.drainLevel5(prefix)
 	c.drainLevel6(prefix)
 	c.drainLevel7(prefix)
+	c.drainLevel8(prefix)
 }
 
 // useLevel3 uses the features of level 3 on new mailboxes whose names begin with a prefix. It leaves messages in every
@@ -341,6 +320,40 @@ func (c *cluster) drainLevel7(prefix string) {
 		}
 	}
 	c.drainMailboxes(prefix, map[string]int{"turns": 2, "steps": 1})
+}
+
+// useLevel8 is like useLevel3. It leaves a retry before a newer message, in a mailbox with the default order and in one
+// that has chosen the oldest first. Each has also had a message deleted, and the second one was exported and imported.
+func (c *cluster) useLevel8(prefix string) {
+	c.t.Helper()
+	byDefault, oldest := prefix+".default", prefix+".oldest"
+	c.commands("--as prove mailbox create "+byDefault, "--as prove mailbox create "+oldest+" --set retry-order=oldest",
+		"--as prove export "+oldest+" --to $TREE/"+oldest, "--as prove mailbox rm "+oldest+" --yes",
+		"--as prove import $TREE/"+oldest)
+	c.storeRetry("prove", byDefault)
+	c.storeRetry("prove", oldest)
+}
+
+// storeRetry leaves a postponed message that is ready again, and then a newer one. A third one is deleted.
+func (c *cluster) storeRetry(owner, box string) {
+	c.t.Helper()
+	as := "--as " + owner + " "
+	c.commands(as+"send "+box+" postponed", as+"send "+box+" deleted -H patient=1", as+"send "+box+" newer")
+	c.commands(as+"nack --delay 12h "+c.lease(owner, box), as+"mailbox retry "+box+" --all",
+		as+"delete "+box+" --header patient=1 --yes")
+}
+
+// drainLevel8 receives the messages that useLevel8 has left, and checks their order.
+func (c *cluster) drainLevel8(prefix string) {
+	c.t.Helper()
+	for box, want := range map[string]string{
+		"default": `[{"seq":"3"},{"seq":"1"}]`, "oldest": `[{"seq":"1"},{"seq":"3"}]`,
+	} {
+		got := c.command("--as prove recv --max 10 " + prefix + "." + box)
+		if !includes(got, document(c.t, want)) {
+			c.t.Errorf("%s.%s delivers %v, want %s", prefix, box, got, want)
+		}
+	}
 }
 
 // manyLeases is more than a mailbox keeps in memory.
