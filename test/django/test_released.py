@@ -110,7 +110,7 @@ def test_its_records_decide_which_tasks_run(project, mq):
     project.add("shop/released.py", TASK)
     project.manage("migrate sealmq 0003_records")
     database = "0123456789abcdef0123456789abcdef"
-    project.database.execute("INSERT INTO sealmq_database VALUES (1, %s)", [database])
+    project.database.execute("UPDATE sealmq_database SET identity = %s", [database])
     mq.ensure_mailbox("shop.default")
     for number, state in enumerate(["successful", "cancelled", "ready"]):
         task = f"{number:032x}"
