@@ -3,13 +3,19 @@ package outbox
 import (
 	"bytes"
 	"encoding/json"
+	"log/slog"
 	"net/http/httptest"
 	"os"
+	"path/filepath"
 	"reflect"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/test/fixture"
 	"github.com/sealmq/sealmq/test/testkit/pgtest"
 	"github.com/sealmq/sealmq/test/testkit/released"
@@ -62,7 +68,7 @@ func TestReleasedAPI(t *testing.T) {
 }
 
 // releasedKeptRows is what a relay of a release has encrypted. It has the relay's identity, the column wrapped of its
-// data key, and the column body for each of listKeptRows.
+// data key, and the column body for each of listKeptRows, as sealRow of that release returns it for news.a.
 type releasedKeptRows struct {
 	Identity, Wrapped []byte
 	Bodies            [][]byte
@@ -78,10 +84,13 @@ func listKeptRows() []row {
 	}}
 }
 
-func TestReleasedKeptRowsOpen(t *testing.T) {
-	var stored releasedKeptRows
+func readKeptRows(t *testing.T) (stored releasedKeptRows, identity *envelope.Identity) {
 	fixture.Check(t, json.Unmarshal(fixture.Try(os.ReadFile("testdata/0.8.0-kept.json")).In(t), &stored))
-	identity := fixture.Try(envelope.ParseIdentity(stored.Identity)).In(t)
+	return stored, fixture.Try(envelope.ParseIdentity(stored.Identity)).In(t)
+}
+
+func TestReleasedKeptRowsOpen(t *testing.T) {
+	stored, identity := readKeptRows(t)
 	keys := dataKeys{byID: map[int32]*envelope.DataKey{1: fixture.Try(identity.UnwrapDataKey(stored.Wrapped)).In(t)}}
 	for i, want := range listKeptRows() {
 		want.dataKey = new(int32(1))
@@ -90,4 +99,36 @@ func TestReleasedKeptRowsOpen(t *testing.T) {
 			t.Errorf("row %d opens as %+v, %v", i, got, err)
 		}
 	}
+}
+
+// A relay finds the key of those rows in the release's tables, and the application finds a row by its task.
+func TestReleasedKeptRowsAreSentAgain(t *testing.T) {
+	s, ctx := newSite(t, "news.a"), t.Context()
+	s.tables = &tables{tb: t, url: pgtest.Start(t).CreateDatabase(t)} // Roles belong to a whole server.
+	s.Database = fixture.Try(Open(s.url, DefaultSchema)).In(t)
+	t.Cleanup(s.Database.Close)
+	tables := fixture.Try(os.ReadFile("testdata/0.8.0.sql")).In(t)
+	pgtest.Query(t, s.url, "CREATE ROLE app; CREATE ROLE relay;"+string(tables))
+	stored, identity := readKeptRows(t)
+	service, key, rows := identity.Name(), identity.PublicKey(), listKeptRows()
+	s.exec(`INSERT INTO sealmq.outbox_keys VALUES (1, $1, $2, NULL, $2, $3)`, service, key[:], stored.Wrapped)
+	for i, r := range rows {
+		s.exec(`INSERT INTO sealmq.outbox_sent (sent_at, expired, destination, body, id, token, created_at, topic, task, data_key)
+			VALUES (now(), false, 'news.a', $1, $2, $3, now(), nullif($4, ''), $3, 1)`,
+			stored.Bodies[i], -i, r.token, r.topic)
+	}
+	fixture.Try(s.Init(ctx, Roles{})).In(t)
+
+	fixture.Check(t, files.Mkdir(filepath.Join(s.IDs, service), 0o700))
+	fixture.Check(t, client.WriteIdentity(filepath.Join(s.IDs, service, "identity.key"), identity))
+	fixture.AddGrant(ctx, s.Admin, service, "send", ">").In(t)
+	startRelay(t, s.Database, s.Connect(service, pki.Service), slog.New(slog.NewTextHandler(t.Output(), nil)))
+	s.exec(`SELECT sealmq.outbox_resend_task($1)`, rows[0].token)
+	if m := s.expect("news.a", "plain")[0]; m.ContentType != "text/plain" || m.Headers["tenant"] != "ä" {
+		t.Errorf("the message has the type %q and the headers %v", m.ContentType, m.Headers)
+	}
+	s.awaitBacklog("")
+	s.exec(`SELECT sealmq.outbox_drop_task($1)`, rows[0].token)
+	fixture.Try(s.Resend(ctx, time.Time{}, "")).In(t)
+	s.expect("news.a", string(rows[1].body))
 }

@@ -33,7 +33,8 @@ const releasedRows = `
 	INSERT INTO sealmq.outbox_sent (sent_at, expired, destination, body, order_key, id, token, created_at)
 	SELECT now(), false, destination, body, order_key, id, token, created_at FROM moved`
 
-// describeObjects lists the files of the tables that may be large, and who owns and may call what.
+// describeFiles lists the files of the tables that may be large. describeObjects lists who owns and may call what, and
+// all definitions without their comments: tables of the present version never get a changed one.
 const (
 	describeFiles = `SELECT string_agg(relname || ' ' || relfilenode, ', ' ORDER BY relname) FROM pg_class
 		WHERE relnamespace = 'sealmq'::regnamespace AND relname !~ '^outbox_(keys|tasks)'`
@@ -42,8 +43,21 @@ const (
 		WHERE relnamespace = 'sealmq'::regnamespace
 		UNION ALL SELECT format('%s owns %s, which app may call: %s, and relay: %s', proowner::regrole, proname,
 			has_function_privilege('app', oid, 'EXECUTE'), has_function_privilege('relay', oid, 'EXECUTE'))
-		FROM pg_proc WHERE pronamespace = 'sealmq'::regnamespace ORDER BY 1`
+		FROM pg_proc WHERE pronamespace = 'sealmq'::regnamespace
+		UNION ALL SELECT regexp_replace(pg_get_functiondef(oid), '(\s|--[^\n]*)+', ' ', 'g') FROM pg_proc
+		WHERE pronamespace = 'sealmq'::regnamespace
+		UNION ALL SELECT pg_get_triggerdef(oid) FROM pg_trigger WHERE NOT tgisinternal
+		UNION ALL SELECT format('%s has %s', conrelid::regclass, pg_get_constraintdef(oid)) FROM pg_constraint
+		WHERE connamespace = 'sealmq'::regnamespace
+		UNION ALL SELECT indexdef FROM pg_indexes WHERE schemaname = 'sealmq'
+		UNION ALL SELECT format('%s.%s defaults to %s', table_name, column_name, column_default)
+		FROM information_schema.columns WHERE table_schema = 'sealmq' ORDER BY 1`
 )
+
+// respell replaces a statement of 0.6.0 with today's, which has the same effect.
+var respell = strings.NewReplacer(
+	`format('UPDATE %I.outbox_state SET term = gen_random_uuid()', TG_TABLE_SCHEMA)`,
+	`'UPDATE ' || quote_ident(TG_TABLE_SCHEMA) || '.outbox_state SET term = gen_random_uuid()'`)
 
 // Each file is the output of that release's "sealmq outbox init --print --app-role app --relay-role relay", and never
 // changes. The upgrades alternate between the command and the printed SQL.
@@ -82,8 +96,14 @@ func testUpgrade(t *testing.T, file string, isPrinted bool) {
 	}
 	fresh := server.CreateDatabase(t)
 	pgtest.Query(t, fresh, "SET ROLE maker;"+Try(FormatSQL(DefaultSchema, Roles{"app", "relay"})).In(t))
-	if got, want := pgtest.Query(t, s.url, describeObjects), pgtest.Query(t, fresh, describeObjects); got != want {
-		t.Errorf("the upgraded tables are\n%s\nand new ones\n%s", got, want)
+	list := func(url string) []string {
+		return strings.Split(respell.Replace(pgtest.Query(t, url, describeObjects)), "\n")
+	}
+	got, want := list(s.url), list(fresh)
+	for _, line := range slices.Concat(got, want) {
+		if isUpgraded := slices.Contains(got, line); isUpgraded != slices.Contains(want, line) {
+			t.Errorf("the upgraded tables (%t) and new ones (%t) differ in: %s", isUpgraded, !isUpgraded, line)
+		}
 	}
 
 	Try(relay.Resend(ctx, time.Time{}, "")).In(t)

@@ -25,6 +25,7 @@ TASKS["default"]["OPTIONS"] |= {"KEEP": datetime.timedelta(days=90), "RECORDS": 
 
 TASK = """
 from django.tasks import task
+from sealmq import NeverAgain
 from sealmq.django.tasks import once
 from .models import Note
 
@@ -32,6 +33,12 @@ from .models import Note
 @once
 def join(first, second):
     Note.objects.create(text=first + second)
+
+@task
+def divide(first, second):
+    if not second:
+        raise NeverAgain("nothing can be divided by zero")
+    return {"quotient": first / second}
 """
 
 WAITING_TASK = (
@@ -42,13 +49,13 @@ WAITING_TASK = (
 # These two are as 0.8.0 stores them.
 RECORDED_TASK = (
     '{"database":"%s","id":"%s","task":"shop.released.join","args":["%s"],"kwargs":{"second":".0"},'
-    '"priority":0,"enqueued_at":"2027-01-09T03:00:00+00:00","run_after":null}'
+    '"priority":0,"enqueued_at":"2027-01-09T03:00:00+00:00","run_after":null,"queue":"mail"}'
 )
 
 RECORD = """
-INSERT INTO sealmq_task
-    (id, path, mailbox, state, priority, enqueued_at, due_at, changed_at, attempts, worker_ids, errors, wants_retry)
-VALUES (%s, 'shop.released.join', 'shop.default', %s, 0, now(), now(), now(), 0, '[]', '[]', false)
+INSERT INTO sealmq_task (id, path, mailbox, queue, state, priority, enqueued_at, due_at, changed_at, attempts,
+    worker_ids, errors, wants_retry)
+VALUES (%s, 'shop.released.join', 'shop.default', 'mail', %s, 0, now(), now(), now(), 0, '[]', '[]', false)
 """
 
 
@@ -104,21 +111,48 @@ def test_its_tables_migrate_and_only_its_unfinished_tasks_run(project, mq):
     assert sorted(project.list_notes()) == ["sent.0", "unsent.0"]
 
 
+def restore_records(project, options=""):
+    """Give the project the tables of 0.8.0, with two tasks that have ended, and migrate them.
+
+    The file is the output of `pg_dump --no-owner --column-inserts -t 'public.sealmq_*'`, without its comments, its
+    settings and the directories in its traceback.
+    """
+    project.manage("migrate")
+    project.install(OPTIONS + options)
+    project.add("shop/released.py", TASK)
+    outbox, _ = (HERE / "../../outbox/testdata/0.8.0.sql").read_text().split("\nGRANT", 1)
+    project.database.execute(outbox + (HERE / "testdata/0.8.0.sql").read_text())
+    for name in ["0001_initial", "0002_outbox_version_2", "0003_records"]:
+        project.database.execute("INSERT INTO django_migrations VALUES (DEFAULT, 'sealmq', %s, now())", [name])
+    project.manage("migrate")
+
+
+@needs_tasks
+def test_its_records_have_their_results(project):
+    restore_records(project)
+    project.execute(
+        "from shop.released import divide\n"
+        "assert divide.get_result('e868e3e80279493f820a256c66dbfbb5').return_value == {'quotient': 0.5}\n"
+        "failed = divide.get_result('2d58e8b346904e859f2129bc7113ebdd')\n"
+        "assert (failed.status, failed.attempts) == ('FAILED', 1)\n"
+        "assert failed.errors[0].exception_class.__name__ == 'NeverAgain'"
+    )
+
+
 @needs_tasks
 def test_its_records_decide_which_tasks_run(project, mq):
-    project.install(OPTIONS)
-    project.add("shop/released.py", TASK)
-    project.manage("migrate sealmq 0003_records")
-    database = "0123456789abcdef0123456789abcdef"
-    project.database.execute("UPDATE sealmq_database SET identity = %s", [database])
+    restore_records(project, 'TASKS["default"]["QUEUES"] = []')
+    database = project.ask("SELECT identity FROM sealmq_database").hex
+    project.database.execute("DELETE FROM sealmq_task")  # Their times are fixed, so a worker may prune them.
     mq.ensure_mailbox("shop.default")
     for number, state in enumerate(["successful", "cancelled", "ready"]):
         task = f"{number:032x}"
         project.database.execute(RECORD, [task, state])
         mq.send("shop.default", RECORDED_TASK % (database, task, state))
+    mq.send("shop.default", RECORDED_TASK % ("f" * 32, "f" * 32, "foreign"))
 
-    project.manage("migrate")
     project.start_worker()
-    ended = ["cancelled", "successful", "successful"]
+    ended = ["cancelled", *["successful"] * 3]
     eventually(lambda: sorted(project.list_states()) == ended and is_empty(mq, "shop.default"))
-    assert project.list_notes() == ["ready.0"]
+    assert sorted(project.list_notes()) == ["foreign.0", "ready.0"]
+    assert project.ask("SELECT array_agg(queue) FROM sealmq_task") == ["mail"] * 4
