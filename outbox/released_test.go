@@ -113,7 +113,8 @@ func TestReleasedKeptRowsAreSentAgain(t *testing.T) {
 	service, key, rows := identity.Name(), identity.PublicKey(), listKeptRows()
 	s.exec(`INSERT INTO sealmq.outbox_keys VALUES (1, $1, $2, NULL, $2, $3)`, service, key[:], stored.Wrapped)
 	for i, r := range rows {
-		s.exec(`INSERT INTO sealmq.outbox_sent (sent_at, expired, destination, body, id, token, created_at, topic, task, data_key)
+		s.exec(`INSERT INTO sealmq.outbox_sent
+			(sent_at, expired, destination, body, id, token, created_at, topic, task, data_key)
 			VALUES (now(), false, 'news.a', $1, $2, $3, now(), nullif($4, ''), $3, 1)`,
 			stored.Bodies[i], -i, r.token, r.topic)
 	}
