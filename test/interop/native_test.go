@@ -50,9 +50,9 @@ func converse(ctx context.Context, t *testing.T, name string) {
 // drained waits until a mailbox has no messages in any state.
 func drained(t *testing.T, mailbox string) {
 	t.Helper()
-	ctx := patient(t)
+	// Each request has its own timeout, so that a mailbox which stays full is not reported as a request that failed.
 	eventually(t, mailbox+" is empty", func() bool {
-		m, err := shared.admin.ShowMailbox(ctx, mailbox)
+		m, err := shared.admin.ShowMailbox(patient(t), mailbox)
 		check(t, err)
 		if m.Dead > 0 {
 			t.Fatalf("%s has %d dead letters", mailbox, m.Dead)
