@@ -18,7 +18,9 @@ import (
 var released = flag.String("released", "", "a sealmq of the previous release for the pods that the chart adopts")
 
 const (
+	allPods  = ""
 	nodePods = "-l app.kubernetes.io/name=sealmq"
+	podNamed = "--field-selector metadata.name="
 	upgrade  = "helm upgrade sealmq docs/deploy/helm/sealmq --reset-then-reuse-values "
 	billing  = "sealmq --context billing.creds "
 )
@@ -167,12 +169,12 @@ func (o operator) testUpdatedSecret() {
 func (o operator) testUpgradeWithNodeDown() {
 	o.follow("touch hold")
 	o.await("cat "+logFile("mq.sealmq-1.files"), "until the file hold is removed")
-	before := o.listPods()
+	before := o.listPods(nodePods)
 	o.run(upgrade + "--set image=sealmq:next")
 	o.fails("sealmq kubernetes roll --wait 3s", 6, "no pod was replaced: the pod sealmq-1 is not ready")
 	o.fails(`echo '{"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "sealmq-0"}}' |
 		kubectl create --raw /api/v1/namespaces/mq/pods/sealmq-0/eviction -f -`, 1, "disruption budget")
-	if !slices.Equal(before, o.listPods()) {
+	if !slices.Equal(before, o.listPods(nodePods)) {
 		o.Fatal("a pod was replaced while another was down")
 	}
 	o.checkMessage()
@@ -184,10 +186,11 @@ func (o operator) testUpgradeWithNodeDown() {
 	o.run(upgrade + `--set 'nodes.settings.journal\.grace=soon'`)
 	o.fails("sealmq kubernetes roll --wait 15s --pause 1s", 9, "stopped after sealmq-2")
 	o.await("cat "+logFile("mq.sealmq-2.files"), "soon")
-	if !slices.Equal(before[:2], o.listPods()[:2]) {
+	if !slices.Equal(before[:2], o.listPods(nodePods)[:2]) {
 		o.Fatal("the roll went on")
 	}
-	o.run("helm rollback sealmq; kubectl delete pod sealmq-2")
+	o.run("helm rollback sealmq")
+	o.deletePods(podNamed + "sealmq-2")
 	o.follow("--set image=registry.example.com/sealmq:NEW")
 	o.await("kubectl get pods "+nodePods+" -o jsonpath='{.items[*].spec.containers[0].image}'", `^(\S+:NEW ?){3}$`)
 	o.checkMessage()
@@ -197,8 +200,8 @@ func (o operator) testUpgradeWithNodeDown() {
 func (o operator) testLostVolume() {
 	o.follow("touch hold")
 	o.run(billing + "send billing.in latest")
-	o.run(`kubectl exec sealmq-2 -c sealmq -- touch hold
-		kubectl delete pvc node-sealmq-0 --wait=false; kubectl delete pods ` + nodePods)
+	o.run("kubectl exec sealmq-2 -c sealmq -- touch hold; kubectl delete pvc node-sealmq-0 --wait=false")
+	o.deletePods(nodePods)
 	o.await(o.findBlock("rm hold"), "")
 	o.await("kubectl get pods sealmq-0 sealmq-1", `(?s)Running.*Running`)
 	// Repeating the installation changes nothing.
@@ -224,8 +227,9 @@ func (o operator) testScaling() {
 
 // restartOnDay stops all nodes, and starts them some days after the installation.
 func (o operator) restartOnDay(day int) {
-	o.run(fmt.Sprintf(`kubectl cordon -l kubernetes.io/hostname; kubectl delete pods --all
-		printf %d >%s; kubectl uncordon -l kubernetes.io/hostname`, day*86400, clockFile))
+	o.run("kubectl cordon -l kubernetes.io/hostname")
+	o.deletePods(allPods)
+	o.run(fmt.Sprintf("printf %d >%s; kubectl uncordon -l kubernetes.io/hostname", day*86400, clockFile))
 	o.await("kubectl get pods "+nodePods, `(?s)(Running.*){3}`)
 }
 
@@ -245,7 +249,7 @@ func (o operator) testDay367() {
 
 	o.run("kubectl delete pvc node-sealmq-1 --wait=false")
 	o.follow("sealmq renew")
-	o.run("kubectl delete pod sealmq-1")
+	o.deletePods(podNamed + "sealmq-1")
 	o.await("kubectl get deployment sealmq-web", "1/1")
 	o.awaitHealth()
 }
@@ -301,12 +305,13 @@ func (o operator) testAdoption() {
 		sealmq --as app mailbox create app; sealmq --as app send app kept`)
 
 	// The plain manifests need no new Secret.
-	o.run("kubectl apply -f docs/deploy/kubernetes.yaml; kubectl delete pod sealmq-0")
+	o.run("kubectl apply -f docs/deploy/kubernetes.yaml")
+	o.deletePods(podNamed + "sealmq-0")
 	o.awaitHealth()
 	o.run("sed 's/&image sealmq/&:released/' testdata/kubernetes-0.3.0.yaml | kubectl apply -f -")
-	before := o.listPods()
+	before := o.listPods(nodePods)
 	o.follow("--take-ownership")
-	if slices.ContainsFunc(o.listPods(), func(uid string) bool { return slices.Contains(before, uid) }) {
+	if slices.ContainsFunc(o.listPods(nodePods), func(uid string) bool { return slices.Contains(before, uid) }) {
 		o.Fatal("a pod was not replaced")
 	}
 	o.await("sealmq --as app recv app", "kept")

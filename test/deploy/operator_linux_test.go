@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -109,9 +110,28 @@ func (o operator) awaitHealth() {
 	o.await("sealmq status", `\bOK\b`)
 }
 
-// listPods returns the UIDs of the nodes' pods.
-func (o operator) listPods() []string {
-	return strings.Fields(o.run("kubectl get pods " + nodePods + " -o jsonpath='{.items[*].metadata.uid}'"))
+// listPods returns the UIDs of pods.
+func (o operator) listPods(selector string) []string {
+	return strings.Fields(o.run("kubectl get pods " + selector + " -o jsonpath='{.items[*].metadata.uid}'"))
+}
+
+// deletePods waits until the pods are gone. The wait of kubectl goes by name, so it never ends if the StatefulSet
+// replaces a pod just as that wait begins.
+func (o operator) deletePods(selector string) {
+	o.Helper()
+	deleted := o.listPods(selector)
+	if len(deleted) == 0 {
+		o.Fatalf("no pod matches %q", selector)
+	}
+	o.run("kubectl delete --wait=false $(kubectl get pods " + selector + " -o name)")
+	eventually(o.T, func() error {
+		for _, uid := range o.listPods(selector) {
+			if slices.Contains(deleted, uid) {
+				return fmt.Errorf("the pod %s is still there", uid)
+			}
+		}
+		return nil
+	})
 }
 
 func (o operator) runJob(namespace, name string) {
